@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 /// Options of `stele admin abandon-wal`.
 #[derive(Debug, Args)]
 pub struct AbandonWalArgs {
-    /// The id of the stopped server, as `stele admin servers` lists it.
+    /// The id of the server that wrote the WAL, as `stele admin servers` lists it.
     server: u64,
     /// Only list what may be lost.
     #[arg(long, conflicts_with = "yes")]

@@ -133,6 +133,8 @@ pub enum AdminCommand {
     /// Writes that the server has not flushed are lost for good. The command lists them by tablet, and asks for confirmation.
     ///
     /// With `log: replicated`, it ends a WAL that has lost two replicas. Only writes that had not reached the object store are lost.
+    ///
+    /// A damaged WAL in the object store is given up only by the tablets that cannot replay it. Its server may be running again.
     AbandonWal(lost_wal::AbandonWalArgs),
     /// Assign tablets to a drained server again.
     Undrain {

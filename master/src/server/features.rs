@@ -22,6 +22,8 @@ pub(super) enum Feature {
     ClusterBackups,
     /// Giving up a WAL, and checking derived tables against their tablets.
     Recovery,
+    /// Giving up a WAL in the object store.
+    DamagedWals,
     /// Alerts of sources that no definition reads.
     SourceAlerts,
     DeltaState,
@@ -56,7 +58,7 @@ impl Feature {
             Self::TableSettings => (6, |report| report.keeps_history),
             Self::Scrubs => (6, |report| report.scrubs),
             Self::AgedReads => (6, |report| report.holds_ages),
-            Self::Cuts | Self::IncrementalCheckpoints | Self::Lineage => (7, |_| true),
+            Self::Cuts | Self::IncrementalCheckpoints | Self::Lineage | Self::DamagedWals => (7, |_| true),
             // These came with one release.
             Self::Commits | Self::ContinuousBackup | Self::SqlTypes => (7, |report| report.holds_ages),
         }

@@ -177,7 +177,7 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
             table_procedures::restore_table(state, location, name, contents.as_deref(), at).map(|procedure| Reply::Begun { procedure })
         }
         Command::Drain { server, drain } => servers::drain(state, *server, *drain).map(|()| done()),
-        Command::AbandonWal { server } => lost_wal::abandon(state, *server, at).map(|()| done()),
+        Command::AbandonWal { server, damaged } => lost_wal::abandon(state, *server, damaged, at).map(|()| done()),
         Command::PinHome { referrer, .. } | Command::NarrowPins { referrer, .. } if !state.may_hold(referrer) => {
             Err(Error::refused(format!("{referrer} is not being taken, so it cannot pin objects")))
         }

@@ -5,6 +5,7 @@
 //! 3. [`abandoned`] returns the tablet to placement, and resets the readers of its table.
 //!
 //! A replicated WAL whose seal is overdue takes the same steps. Its raw tablets keep the WAL, which then ends with what is left.
+//! So does a tablet whose WAL in the object store is damaged. Step 1 removes that WAL from its list.
 
 use crate::state::derived::claims;
 use crate::state::model::history;
@@ -37,16 +38,25 @@ impl Tablet {
 }
 
 impl ClusterState {
-    /// The tablets that wait for the volume of a dead server, or for lost replicas of a server's WAL.
+    /// The end of a fenced WAL in the object store that a tablet has yet to replay.
+    #[must_use]
+    pub fn end_of_unreplayed(&self, tablet: &Tablet, server: ServerId, incarnation: Incarnation) -> Option<u64> {
+        self.fence_of(server, incarnation).filter(|_| !tablet.open && tablet.has_object_wal(server, incarnation))
+    }
+
+    /// The tablets that wait for the volume of a dead server, for lost replicas of a server's WAL, or for one of its `damaged` WALs.
     ///
     /// # Errors
     /// `NotFound` for an unknown server, `FailedPrecondition` for a live one.
-    pub fn tablets_on_volume(&self, server: ServerId) -> Result<Vec<(TabletId, &Tablet)>> {
+    pub fn tablets_without_wal(&self, server: ServerId, damaged: &[(TabletId, Incarnation)]) -> Result<Vec<(TabletId, &Tablet)>> {
         let known = self.servers.get(&server).ok_or_else(|| Error::not_found(format!("server {server} does not exist")))?;
         let is_unsealed = |wal: &WalRef| wal.server == server && self.is_seal_overdue(wal);
         let waits =
             |t: &Tablet| (!known.live && t.waits_for_server() == Some(server)) || (t.owner.is_none() && t.logs.iter().any(is_unsealed));
-        let waiting = Vec::from_iter(self.tablets.iter().filter(|(_, tablet)| waits(tablet)).map(|(id, tablet)| (*id, tablet)));
+        let is_damaged =
+            |id: TabletId, t: &Tablet| damaged.iter().any(|&(of, wal)| of == id && self.end_of_unreplayed(t, server, wal).is_some());
+        let tablets = self.tablets.iter().map(|(id, tablet)| (*id, tablet));
+        let waiting = Vec::from_iter(tablets.filter(|(id, tablet)| waits(tablet) || is_damaged(*id, tablet)));
         if known.live && waiting.is_empty() {
             return Err(Error::refused(format!(
                 "server {server} is running at {}, so its WAL is not lost: if that WAL is damaged, stop the server first",
@@ -58,11 +68,13 @@ impl ClusterState {
 }
 
 /// Step 1. A repeated command changes nothing.
-pub(crate) fn abandon(state: &mut ClusterState, server: ServerId, at: Micros) -> Result<()> {
-    let waiting = state.tablets_on_volume(server)?.into_iter().filter(|(_, tablet)| !tablet.is_abandoning_wal());
+pub(crate) fn abandon(state: &mut ClusterState, server: ServerId, damaged: &[(TabletId, Incarnation)], at: Micros) -> Result<()> {
+    let waiting = state.tablets_without_wal(server, damaged)?.into_iter().filter(|(_, tablet)| !tablet.is_abandoning_wal());
     for (id, table) in waiting.map(|(id, tablet)| (id, tablet.table)).collect::<Vec<_>>() {
         state.change_tablet(id, |tablet| {
+            tablet.release();
             tablet.epoch = tablet.epoch.next();
+            tablet.logs.retain(|wal| wal.server != server || !damaged.contains(&(id, wal.incarnation)));
             tablet.logs.push(ABANDONING);
         });
         // The published version must not move until the tablets are compared with it.
@@ -70,6 +82,9 @@ pub(crate) fn abandon(state: &mut ClusterState, server: ServerId, at: Micros) ->
             derived.unverified = true;
             claims::abort_all(state, table, at);
         }
+    }
+    if !damaged.is_empty() {
+        fences::prune(state);
     }
     for wal in state.unfenced(state.tablets.values()) {
         if wal.server == server && state.is_seal_overdue(&wal) {

@@ -280,14 +280,9 @@ impl LogSource for WalRecovery {
             return Ok((futures::stream::empty().boxed(), self.requests(log, part).await?));
         }
         let reader = self.reader(log, part, fence).await?;
-        let first = reader.oldest().unwrap_or(u64::MAX);
-        if (first..=reader.end()).contains(&from) {
-            return Ok((reader.records_in(part, ..from), reader.records_in(part, from..)));
-        }
         // What the store lists may have been stale: the next attempt lists anew.
-        self.forget_listing(log);
-        let text = format!("log of server {} incarnation {}: tablet {} needs segment {from}", log.server, log.incarnation, part.0);
-        Err(Error::corrupt(format!("{text}, but only segments {first}..{} exist", reader.end())))
+        reader.require(part.0, from).inspect_err(|_| self.forget_listing(log))?;
+        Ok((reader.records_in(part, ..from), reader.records_in(part, from..)))
     }
 
     fn is_fenced(&self, log: LogName) -> bool {

@@ -1,10 +1,14 @@
-//! Lost WALs: makes a tablet's manifest independent of a WAL that no longer exists.
+//! Lost WALs: makes a tablet's manifest independent of a WAL that is gone or damaged.
 
 use super::Procedures;
 use crate::format::{LogName, LogPart, Manifest, NO_SEGMENT};
 use crate::manifest::ManifestStore;
+use crate::wal::LogReader;
 use common::ids::{Epoch, Incarnation, Seq, ServerId, TabletId};
-use common::{Error, Result};
+use common::store::SharedStore;
+use common::{Error, ErrorKind, Result};
+use futures::TryStreamExt;
+use std::sync::Arc;
 
 /// A raw tablet continues this far above its flushed seq. No WAL holds as many writes, so no lost seq is used again.
 const SEQ_GAP: u64 = 1 << 40;
@@ -12,6 +16,28 @@ const SEQ_GAP: u64 = 1 << 40;
 const WITHOUT_WAL: LogName = LogName { server: ServerId(0), incarnation: Incarnation(u64::MAX) };
 /// Marks a manifest whose WAL lacks its last writes. It is in `requests_from`, which lasts until an owner has recovered the tablet.
 const LOST_TAIL: LogPart = LogPart { log: WITHOUT_WAL, tablet: TabletId(0), epoch: Epoch(0) };
+/// A WAL counts as damaged if so many reads fail. A single one may get bad bytes, or race with a dead server's trimming.
+const DAMAGED_READS: usize = 3;
+
+/// Whether the WAL of a manifest, which is in the object store and ends at `fence`, cannot be replayed.
+///
+/// # Errors
+/// `Unavailable`.
+pub async fn is_wal_damaged(store: &SharedStore, manifest: &Manifest, fence: u64) -> Result<bool> {
+    for _ in 0..DAMAGED_READS {
+        match read_wal(store, manifest, fence).await {
+            Err(e) if e.kind == ErrorKind::Corrupt => {}
+            read => return read.map(|()| false),
+        }
+    }
+    Ok(true)
+}
+
+async fn read_wal(store: &SharedStore, manifest: &Manifest, fence: u64) -> Result<()> {
+    let reader = Arc::new(LogReader::objects(store.clone(), manifest.log, fence).await?);
+    reader.require(manifest.tablet, manifest.log_from)?;
+    reader.records((manifest.tablet, manifest.log_epoch)).try_for_each(|_| std::future::ready(Ok(()))).await
+}
 
 impl Manifest {
     /// The WAL that may hold writes which the SSTables lack. `None` after a clean close.

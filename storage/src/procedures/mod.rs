@@ -27,6 +27,7 @@ pub use crate::sstable::RenamedEnd;
 pub use common::objects::Referrer;
 pub use derive::{NewTablet, Source};
 pub(crate) use end::list_sstables;
+pub use lost_wal::is_wal_damaged;
 pub use split_size::split_bytes;
 
 use crate::format::{LogName, Manifest, SstableName};

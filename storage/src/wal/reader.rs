@@ -11,6 +11,7 @@ use super::scan::{damaged, scan};
 use super::segments::numbers;
 use crate::format::{LogName, LogRecord, names};
 use bytes::Bytes;
+use common::ids::TabletId;
 use common::store::{SharedStore, failed};
 use common::{Error, Result};
 use futures::stream::{self, BoxStream};
@@ -172,6 +173,19 @@ impl LogReader {
     /// One past the newest; 0 if there is none.
     pub(crate) fn end(&self) -> u64 {
         self.segments.last_key_value().map_or(0, |(number, _)| number + 1)
+    }
+
+    /// Checks that a tablet's replay can begin at the segment `from`.
+    ///
+    /// # Errors
+    /// `Corrupt`.
+    pub(crate) fn require(&self, tablet: TabletId, from: u64) -> Result<()> {
+        let (first, end, LogName { server, incarnation }) = (self.oldest().unwrap_or(u64::MAX), self.end(), self.name);
+        if (first..=end).contains(&from) {
+            return Ok(());
+        }
+        let need = format!("log of server {server} incarnation {incarnation}: tablet {tablet} needs segment {from}");
+        Err(Error::corrupt(format!("{need}, but only segments {first}..{end} exist")))
     }
 
     /// The records of one tablet and epoch. Errors in the stream: `Corrupt`, naming segment and offset, `Unavailable`.

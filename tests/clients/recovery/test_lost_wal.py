@@ -107,6 +107,41 @@ def test_damage_at_the_end_of_a_wal_on_disk_is_no_torn_write(binary: str, tmp_pa
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("damage", ["flipped", "missing"])
+def test_a_damaged_wal_in_the_store_is_given_up_by_name(binary: str, tmp_path: Path, damage: str) -> None:
+    with small_cluster(binary, tmp_path, "object") as cluster:
+        cluster.apply(PROJECT)
+        put(cluster, range(10), "kept")
+        cluster.cli("admin", "flush", USERS)
+        put(cluster, [10], "only-in-the-wal")
+        put(cluster, [11], "later")
+        cluster.cli("derived", "status", "--wait")
+        old = positions(cluster)
+        server = cluster.roles.servers[0]
+        server.kill()
+        segment = min(path for path in tmp_path.glob("**/log/1/*/*") if b"only-in-the-wal" in path.read_bytes())
+        if damage == "missing":
+            segment.unlink()
+        else:
+            segment.write_bytes(segment.read_bytes().replace(b"only-in-the-wal", b"only-in-the-wam", 1))
+        server.start()
+        wait_for("the error", lambda: "stele admin abandon-wal 1" in cluster.rest.tablets(USERS)[0]["state"])
+
+        listed = {tablet["table"]: tablet for tablet in json.loads(cluster.cli("admin", "abandon-wal", "1", "--dry-run", "--json"))["tablets"]}
+        assert listed[USERS]["may_lose_writes"] and listed[USERS]["flushed_until"]
+        assert damage == "missing" or "app.plans" not in listed
+        assert cluster.rest.tablets(USERS)[0]["state"] != "open"
+        cluster.cli("admin", "abandon-wal", "1", "--yes")
+        assert rows(cluster, "select plan, count(*) from raw.users group by 1") == [["kept", 10]]
+        expect_derived_equal_sql(cluster)
+        expect_gone(cluster, old)
+        put(cluster, [12], "kept")
+        server.kill()
+        server.start()
+        assert rows(cluster, "select plan, count(*) from raw.users group by 1") == [["kept", 11]]
+
+
+@pytest.mark.long
 def test_stele_up_with_authentication_survives_the_loss_of_its_folder(binary: str, tmp_path: Path) -> None:
     with servers.up(binary, tmp_path, f"--store={tmp_path}/bucket", "--log=disk", auth=True) as stele:
         stele.apply(PROJECT)

@@ -6,12 +6,12 @@ use crate::server::in_flight::Task;
 use crate::server::node::Node;
 use crate::state::{ClusterState, Tablet};
 use common::Result;
-use common::ids::{ServerId, TableId, TabletId};
+use common::ids::{Incarnation, ServerId, TableId, TabletId};
 use common::time::Micros;
 use futures::{StreamExt, TryStreamExt};
 use protocol::rpc::master::{LostWrites, Reply};
 use storage::format::{LogName, Manifest};
-use storage::procedures::{Procedures, newest_manifest};
+use storage::procedures::{Procedures, is_wal_damaged, newest_manifest};
 
 /// Manifests that are read concurrently.
 const MAX_CONCURRENT_READS: usize = 16;
@@ -73,17 +73,36 @@ pub(super) async fn resync(node: &Node, table: TableId) -> Result<()> {
 pub(in crate::server) async fn lost_writes(node: &Node, server: ServerId) -> Result<Reply> {
     node.read_index.confirm_leadership().await?;
     let applied = node.state();
-    let waiting = applied.state.tablets_on_volume(server)?;
+    let damaged = damaged_wals(node, &applied.state, server).await?;
+    let waiting = applied.state.tablets_without_wal(server, &damaged)?;
     let manifests = manifests(node, waiting.iter().map(|(id, _)| *id).collect()).await?;
     let describe = |((id, tablet), manifest): (&(TabletId, &Tablet), Option<Manifest>)| {
         let published = applied.state.derived.get(&tablet.table).map(|derived| derived.version);
         let tail_only = manifest.as_ref().and_then(Manifest::needed_wal).is_some_and(|wal| lacks_tail(&applied.state, tablet, wal));
-        let lacks_writes =
-            |m: &Manifest| m.needed_wal().is_some_and(|wal| tail_only || is_on_volume(tablet, wal)) && published != Some(m.applied);
+        let damaged = damaged.iter().find(|(of, _)| of == id).map(|(_, incarnation)| *incarnation);
+        let is_lost = |wal| tail_only || damaged.is_some() || is_on_volume(tablet, wal);
+        let lacks_writes = |m: &Manifest| m.needed_wal().is_some_and(is_lost) && published != Some(m.applied);
         let lost_after: Option<Micros> = manifest.filter(lacks_writes).map(|manifest| manifest.highest_timestamp);
-        LostWrites { tablet: *id, table: tablet.table, lost_after, tail_only: tail_only && published.is_none() }
+        LostWrites { tablet: *id, table: tablet.table, lost_after, tail_only: tail_only && published.is_none(), damaged }
     };
     Ok(Reply::LostWrites { tablets: waiting.iter().zip(manifests).map(describe).collect() })
+}
+
+/// The tablets that cannot replay a server's WAL in the object store, each with the incarnation of that WAL.
+async fn damaged_wals(node: &Node, state: &ClusterState, server: ServerId) -> Result<Vec<(TabletId, Incarnation)>> {
+    let may_need = |tablet: &Tablet| tablet.logs.iter().any(|wal| state.end_of_unreplayed(tablet, server, wal.incarnation).is_some());
+    let closed = Vec::from_iter(state.tablets.iter().filter(|(_, tablet)| may_need(tablet)).map(|(id, _)| *id));
+    let mut damaged = Vec::new();
+    for manifest in manifests(node, closed).await?.into_iter().flatten() {
+        let Some(wal) = manifest.needed_wal().filter(|wal| wal.server == server) else { continue };
+        let end = state.tablets.get(&manifest.tablet).and_then(|tablet| state.end_of_unreplayed(tablet, server, wal.incarnation));
+        if let Some(end) = end
+            && is_wal_damaged(&node.store, &manifest, end).await?
+        {
+            damaged.push((manifest.tablet, wal.incarnation));
+        }
+    }
+    Ok(damaged)
 }
 
 fn lacks_tail(state: &ClusterState, tablet: &Tablet, log: LogName) -> bool {

@@ -157,6 +157,7 @@ async fn check_command(node: &Node, command: &Command) -> Result<()> {
         Command::EndGracePeriod { .. } => (Feature::Undo, "end a grace period"),
         // Runners ask again and again, so they do not wait for an unreachable master once the log has cuts.
         Command::Cuts(_) if node.state().state.cuts.is_empty() => (Feature::Cuts, "make cuts"),
+        Command::AbandonWal { damaged, .. } if !damaged.is_empty() => (Feature::DamagedWals, "give up a damaged WAL"),
         Command::AbandonWal { .. } => (Feature::Recovery, "give up a WAL"),
         _ => return Ok(()),
     };

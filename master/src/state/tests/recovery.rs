@@ -12,6 +12,10 @@ fn open(c: &mut Cluster, tablet: TabletId, server: ServerId) {
     c.change(Change::TabletsOpened(vec![(tablet, c.state.tablets[&tablet].epoch)]));
 }
 
+fn abandon(server: ServerId) -> Command {
+    Command::AbandonWal { server, damaged: Vec::new() }
+}
+
 #[test]
 fn a_derived_table_takes_over_the_runs_that_its_tablets_have_applied() {
     let mut c = chain();
@@ -60,12 +64,12 @@ fn no_server_takes_a_tablet_while_its_wal_is_given_up() {
     let table = c.raw("raw.a");
     let (tablet, server, other) = (tablet_of(&c, table), c.server(), c.server());
     open(&mut c, tablet, server);
-    assert_eq!(kind(c.command(Command::AbandonWal { server })), ErrorKind::FailedPrecondition);
-    assert_eq!(kind(c.command(Command::AbandonWal { server: ServerId(9) })), ErrorKind::NotFound);
+    assert_eq!(kind(c.command(abandon(server))), ErrorKind::FailedPrecondition);
+    assert_eq!(kind(c.command(abandon(ServerId(9)))), ErrorKind::NotFound);
     c.change(Change::ServerDead { server, incarnation: Incarnation(1) });
-    c.command(Command::AbandonWal { server }).unwrap();
+    c.command(abandon(server)).unwrap();
     let reserved = c.state.clone();
-    c.command(Command::AbandonWal { server }).unwrap();
+    c.command(abandon(server)).unwrap();
     assert_eq!(c.state, reserved);
 
     c.start(server, 2);
@@ -75,4 +79,29 @@ fn no_server_takes_a_tablet_while_its_wal_is_given_up() {
     c.assign(tablet, other, 1);
     assert_eq!(c.state.tablets[&tablet].owner, Some((other, Incarnation(1))));
     assert!(c.state.records.contains_key(&history::table_key(table)));
+}
+
+#[test]
+fn only_a_tablet_that_has_yet_to_replay_a_damaged_wal_gives_it_up() {
+    let mut c = Cluster { log: LogKind::Object, ..Cluster::default() };
+    let (tables, server, first) = ([c.raw("raw.a"), c.raw("raw.b")], c.server(), Incarnation(1));
+    let [failing, replayed] = tables.map(|table| tablet_of(&c, table));
+    open(&mut c, failing, server);
+    open(&mut c, replayed, server);
+    let command = Command::AbandonWal { server, damaged: vec![(failing, first), (replayed, first)] };
+    assert_eq!(kind(c.command(command.clone())), ErrorKind::FailedPrecondition);
+
+    c.start(server, 2);
+    c.change(Change::LogFenced { server, incarnation: first, position: 3 });
+    c.assign(failing, server, 2);
+    c.assign(replayed, server, 2);
+    c.change(Change::TabletsOpened(vec![(replayed, c.state.tablets[&replayed].epoch)]));
+    c.command(command).unwrap();
+    let tablet = c.state.tablets[&failing].clone();
+    assert!(tablet.is_abandoning_wal() && tablet.owner.is_none() && !tablet.has_object_wal(server, first));
+    assert!(c.state.tablets[&replayed].open);
+
+    c.change(Change::WalAbandoned { tablet: failing, epoch: tablet.epoch, has_lost: true });
+    c.assign(failing, server, 2);
+    assert_eq!(c.state.tablets[&failing].owner, Some((server, Incarnation(2))));
 }

@@ -102,7 +102,7 @@ pub(crate) async fn open(shared: Arc<Shared>, logs: &dyn LogSource, open: Tablet
         logs.forget_listing(taken.log);
         replayed = replay(&shared, logs, &open, &taken).await;
     }
-    let replayed = replayed?;
+    let replayed = replayed.map_err(|e| with_remedy(e, taken.log))?;
     fail::fail_point!("recovery-replayed", |_| Err(Error::unavailable("failpoint: recovery-replayed")));
     let (replay_time, bytes) = (began.elapsed(), replayed.memtable.bytes());
     let inner = start_serving(&shared, &open, manifest, replayed).await?;
@@ -113,6 +113,15 @@ pub(crate) async fn open(shared: Arc<Shared>, logs: &dyn LogSource, open: Tablet
         tracing::info!(tablet = %open.tablet, bytes, replay_ms, flush_ms, "recovered unflushed rows");
     }
     Ok(inner)
+}
+
+fn with_remedy(mut error: Error, log: LogName) -> Error {
+    if error.kind == ErrorKind::Corrupt {
+        let (problem, server) = (error.message, log.server);
+        error.message =
+            format!("{problem}; if that WAL cannot be restored, `stele admin abandon-wal {server}` gives up its unflushed writes");
+    }
+    error
 }
 
 async fn take(shared: &Shared, number: u64, taken: &Manifest) -> Result<ManifestStore> {

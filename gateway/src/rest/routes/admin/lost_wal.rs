@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa::ToSchema;
 
-/// The tablets that wait for the volume of a dead server.
+/// The tablets that wait for a lost or damaged WAL.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct LostWal {
     /// Whether the WAL was given up. Without `confirm`, nothing has changed.
@@ -43,6 +43,7 @@ pub struct LostWalTablet {
 ///
 /// Writes that the server acknowledged and did not flush are lost for good. Without `confirm`, the response only lists them.
 /// A replicated WAL that has lost two replicas keeps the writes that are in the object store or on the remaining replica.
+/// A WAL in the object store is given up only by the tablets that cannot replay it, also if the server has restarted.
 #[utoipa::path(post, path = "/v1/admin/servers/{server}/abandon-wal", tag = "admin",
     params(("server" = u64, Path, description = "the server id"),
         ("confirm" = Option<bool>, Query, description = "give up the WAL; default: only list what may be lost")),
@@ -55,7 +56,8 @@ pub async fn abandon_wal(State(app): State<Arc<App>>, Path(id): Path<u64>, param
         return Err(Error::internal("the master has sent an unexpected reply to a request for lost writes").into());
     };
     if abandoned {
-        app.cluster.submit(Command::AbandonWal { server }).await?;
+        let damaged = tablets.iter().filter_map(|lost| Some((lost.tablet, lost.damaged?))).collect();
+        app.cluster.submit(Command::AbandonWal { server, damaged }).await?;
     }
     let catalog = app.cluster.catalog();
     let mut tablets: Vec<_> =

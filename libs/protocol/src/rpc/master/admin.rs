@@ -2,7 +2,7 @@
 
 use super::telemetry::{Load, TabletStorage};
 use bytes::Bytes;
-use common::ids::{Epoch, ProcedureId, ServerId, TableId, TabletId};
+use common::ids::{Epoch, Incarnation, ProcedureId, ServerId, TableId, TabletId};
 use common::key::KeyRange;
 use common::time::Micros;
 use serde::{Deserialize, Serialize};
@@ -115,4 +115,7 @@ pub struct LostWrites {
     /// It loses only writes that a replicated WAL had not offloaded.
     #[serde(default)]
     pub tail_only: bool,
+    /// The incarnation of the server whose WAL is in the object store, but damaged.
+    #[serde(default)]
+    pub damaged: Option<Incarnation>,
 }

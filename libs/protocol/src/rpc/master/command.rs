@@ -8,7 +8,7 @@ use super::{
 use crate::catalog::cuts::{CutId, Proposal};
 use crate::catalog::{Alert, AlertKind, Author, RecordNote, RecordWrite, RunRecord};
 use bytes::Bytes;
-use common::ids::{ClaimId, Epoch, ProcedureId, RunId, Seq, ServerId, TableId, TabletId};
+use common::ids::{ClaimId, Epoch, Incarnation, ProcedureId, RunId, Seq, ServerId, TableId, TabletId};
 use common::objects::{Referrer, SstableName};
 use common::schema::TableSpec;
 use common::time::Micros;
@@ -433,7 +433,7 @@ pub enum Command {
         /// The table.
         table: TableId,
     },
-    /// Reads what the tablets that wait for a dead server would lose with its WAL.
+    /// Reads what the tablets that wait for a server's lost or damaged WAL would lose with it.
     ListLostWrites {
         /// The server.
         server: ServerId,
@@ -442,6 +442,9 @@ pub enum Command {
     AbandonWal {
         /// The server.
         server: ServerId,
+        /// Tablets that also give up the [damaged](super::LostWrites::damaged) WAL of one of its incarnations. Needs log format 7.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        damaged: Vec<(TabletId, Incarnation)>,
     },
     /// Takes, schedules, verifies or deletes backups of the cluster. Needs log format 6.
     Backups {

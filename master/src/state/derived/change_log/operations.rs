@@ -34,8 +34,8 @@ pub(super) fn action(before: &ClusterState, command: &Command) -> Option<Action>
             let kind = if *drain { "drain" } else { "undrain" };
             Action { kind, tables: Vec::new(), detail: format!("{kind} server {server}") }
         }
-        Command::AbandonWal { server } => {
-            let tablets = before.tablets_on_volume(*server).ok()?;
+        Command::AbandonWal { server, damaged } => {
+            let tablets = before.tablets_without_wal(*server, damaged).ok()?;
             let tables = tablets.iter().filter_map(|(_, tablet)| before.tables.get(&tablet.table));
             let tables = tables.filter(|table| table.index.is_none()).map(|table| table.name.clone());
             let ids: Vec<String> = tablets.iter().map(|(id, _)| id.to_string()).collect();
