@@ -21,6 +21,8 @@ pub(crate) struct Statement {
     pub command: Command,
     /// The OIDs of the parameters.
     pub parameters: Vec<u32>,
+    /// The positions of those that the client has declared as text.
+    pub text_parameters: Vec<usize>,
     /// How [`Command::query`] runs.
     pub engine: Engine,
     /// The columns of that query, once they are known. A client decodes later results by them.

@@ -20,7 +20,7 @@ pub mod syntax;
 mod transaction;
 pub mod values;
 
-pub use execute::{Context, Executor, Outcome};
+pub use execute::{Context, Executor, Outcome, TEXT_PARAMETER};
 pub use host::{Batches, Host, Inputs, Query, Writes};
 pub use progress::Progress;
 pub use rows::{Target, unchanged};

@@ -300,6 +300,9 @@ def test_a_write_that_postgresql_rejects_has_a_notice(db, stele):
         "insert into lenient (id, n) select 3, true where false": "assignment-type",
         "insert into lenient (id, n) values (4, lower('1'))": "assignment-type",
         "update lenient set j = s": "assignment-type",
+        "insert into lenient (id, n) values (7, '1'::text)": "assignment-type",
+        "update lenient set n = '1'::varchar where id = 7": "assignment-type",
+        "update lenient set n = '1', s = '1'::text where id = 7": None,
         "insert into lenient values (5, '1', 'a', '{}', gen_random_uuid())": None,
         "insert into lenient select 6, '1' as n, null, '{}'::jsonb, gen_random_uuid()": None,
         "insert into lenient (select id + 10, n, s, j, u from lenient)": None,
@@ -310,6 +313,37 @@ def test_a_write_that_postgresql_rejects_has_a_notice(db, stele):
         notices.clear()
         db.execute(sql)
         assert re.findall(r"\[([a-z-]+)\]", " ".join(notices)) == ([rule] if rule else []), sql
+
+
+@pytest.mark.parametrize("write", ["insert into {} values (1, $1)", "insert into {} select 1, $1", "update {} set n = $1"])
+def test_a_text_parameter_for_another_type_has_one_notice(db, write):
+    table, notices = f"declared_text_{len(write)}", []
+    db.execute(f"create table {table} (id int, n int)")
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    db.execute(f"prepare untyped as {write.format(table)}; prepare typed (varchar) as {write.format(table)}")
+    for name, count in [("untyped", 0), ("typed", 1), ("typed", 1)]:
+        db.execute(f"execute {name} ('1')")
+        assert str(notices).count("[assignment-type]") == count, name
+
+
+def test_a_parameter_of_like_or_chr_is_judged_by_its_value(db):
+    notices = []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    like, character = "select 'a' like 'a' || %s", "select length(chr(%s))"
+    for sql, value, rules in [(like, "%", []), (like, "\\", ["like-escape"]), (character, 65, []), (character, 0, ["null-character"])]:
+        notices.clear()
+        db.execute(sql, [value])
+        assert re.findall(r"\[([a-z-]+)\]", " ".join(notices)) == rules, (sql, value)
+
+
+def test_jsonb_from_another_writer_has_normalized_text(db, stele):
+    db.execute("create table ingested (id int primary key, j jsonb)")
+    stele.rest.ingest("public.ingested", [{"id": 1, "j": {"o": {"aa": 1, "b": [1, 2]}}}])
+    db.execute("create materialized view ingested_parts as select id, j -> 'o' as o from ingested")
+    part = '{"b": [1, 2], "aa": 1}'
+    assert db.execute("select j ->> 'o', (j -> 'o')::text, j::text from ingested").fetchall() == [(part, part, f'{{"o": {part}}}')]
+    assert db.execute("select (select t.j ->> 'o') from ingested t").fetchall() == [(part,)]
+    assert db.execute("select o::text from ingested_parts").fetchall() == [(part,)]
 
 
 def test_an_upsert_beyond_the_write_buffer_has_a_notice(db):

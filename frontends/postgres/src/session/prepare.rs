@@ -47,6 +47,8 @@ impl Session<'_> {
         if purpose == Purpose::Simple && !parameters.is_empty() {
             return Err(PgError::new(Reason::UndefinedParameter, format!("there is no parameter ${}", parameters.len())));
         }
+        let text_parameters: Vec<usize> =
+            (0..parameters.len()).filter(|at| type_of(parameters[*at]) == Ok(Some(Scalar::Text.into()))).collect();
         let (engine, columns) = match (command.query(), &command) {
             (Some(query), Command::Dml(_)) => prepare_catalog(query, &mut parameters)?.unwrap_or((Engine::Worker, None)),
             (Some(query), _) => self.prepare_query(query, &mut parameters, purpose).await?,
@@ -61,7 +63,8 @@ impl Session<'_> {
         }
         parameters.iter_mut().for_each(|oid| infer(oid, Scalar::Text.into()));
         let bytes = EXPANSION * (sql.len() + parameters.len()) + columns.as_deref().map_or(0, size_of_val);
-        Ok(Statement { command, parameters, engine, columns: columns.map_or_else(OnceLock::new, OnceLock::from), returned, bytes })
+        let columns = columns.map_or_else(OnceLock::new, OnceLock::from);
+        Ok(Statement { command, parameters, text_parameters, engine, columns, returned, bytes })
     }
 
     async fn prepare_query(&mut self, sql: &str, parameters: &mut [u32], purpose: Purpose) -> Result<(Engine, Option<Columns>)> {

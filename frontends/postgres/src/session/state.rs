@@ -27,8 +27,8 @@ pub(crate) struct Session<'a> {
     /// The versions of derived tables that it has read lately. A later read at a cut takes no earlier ones.
     pub(super) read_versions: BTreeMap<TableId, Seq>,
     pub(super) temporary: Option<Temporary>,
-    /// Whether it was told that an insert can be an upsert. That holds for most writes of a stream, so it is said once.
-    pub(super) knows_of_upserts: bool,
+    /// Which of the warnings that a session gets only once were sent.
+    pub(super) sent_once: Vec<&'static str>,
 }
 
 impl<'a> Session<'a> {
@@ -40,7 +40,7 @@ impl<'a> Session<'a> {
             settings,
             reported: None,
             temporary: None,
-            knows_of_upserts: false,
+            sent_once: Vec::new(),
             transaction,
             statements,
             portals,

@@ -14,9 +14,10 @@ use gateway::frontend::dml::is_analyze;
 use query::client::PgType;
 use sql_dml::syntax::{Dml, Operand};
 use sql_dml::values::Datum;
-use sql_dml::{Context, Executor, Outcome};
+use sql_dml::{Context, Executor, Outcome, TEXT_PARAMETER};
 
-const UPSERT_RULE: &str = "[insert-upsert]";
+/// The endings of the warnings that a session gets only once, because they can hold for all of its writes.
+const SENT_ONCE: [&str; 2] = ["[insert-upsert]", TEXT_PARAMETER];
 
 impl Session<'_> {
     pub(super) fn context<'c>(&mut self, arguments: &'c [(PgType, Datum)]) -> Context<'c> {
@@ -40,7 +41,10 @@ impl Session<'_> {
         let source = if let Engine::Catalog(_) = statement.engine { Some(self.catalog_rows(statement, arguments).await?) } else { None };
         let context = self.context(&arguments.typed);
         let host = self.backend.host(&self.settings.current, self.transaction.start)?;
-        let run = async { Ok(Executor::new(&host, &mut self.transaction.writes, context).run(dml, source).await?) };
+        let run = async {
+            let executor = Executor::new(&host, &mut self.transaction.writes, context).with_text_parameters(&statement.text_parameters);
+            Ok(executor.run(dml, source).await?)
+        };
         if dml.source_query().is_some() { self.wire.while_connected(run).await } else { run.await }
     }
 
@@ -96,7 +100,9 @@ impl Session<'_> {
 
     pub(super) fn send_warnings(&mut self) -> Result<()> {
         for warning in std::mem::take(&mut self.transaction.writes.warnings) {
-            if !(warning.ends_with(UPSERT_RULE) && std::mem::replace(&mut self.knows_of_upserts, true)) {
+            let ending = SENT_ONCE.into_iter().find(|ending| warning.ends_with(*ending));
+            if ending.is_none_or(|ending| !self.sent_once.contains(&ending)) {
+                self.sent_once.extend(ending);
                 self.wire.warn(Reason::Warning, &warning)?;
             }
         }

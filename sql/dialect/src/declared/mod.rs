@@ -4,9 +4,11 @@
 //! SQL type trace a value back to its scan.
 //!
 //! - `tables` attaches the types to a table, and casts the few columns whose Arrow type differs.
+//! - `jsonb` normalizes the documents of other writers where their text shows.
 //! - `results` finds the type of a computed column.
 //! - `text` rewrites the expressions that print a `numeric`, or compare a `char(n)`.
 
+mod jsonb;
 mod results;
 mod tables;
 mod text;
@@ -26,14 +28,16 @@ use datafusion::logical_expr::LogicalPlan;
 
 /// Applies the types of its tables to a plan that has not been analyzed. A plan of other tables stays as it is.
 pub(crate) fn apply(plan: LogicalPlan, session: &SessionState) -> Result<LogicalPlan> {
-    let (mut has_text, mut has_local_times) = (false, false);
+    let (mut has_text, mut has_local_times, mut has_jsonb) = (false, false, false);
     plan.apply_plans(|node| {
         for ty in (0..node.schema().fields().len()).filter_map(|at| declared_type(node, at)) {
             has_text |= matches!(ty, SqlType::Numeric(_) | SqlType::Char(_));
             has_local_times |= matches!(ty, SqlType::Timestamp(_));
+            has_jsonb |= ty == SqlType::Jsonb;
         }
         Ok(TreeNodeRecursion::Continue)
     })?;
     let plan = if has_local_times { crate::temporal::mark_local_references(plan)? } else { plan };
+    let plan = if has_jsonb { jsonb::rewrite(plan, session)? } else { plan };
     if has_text || has_local_times { text::rewrite(plan, session) } else { Ok(plan) }
 }

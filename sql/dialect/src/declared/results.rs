@@ -4,7 +4,7 @@ use crate::numeric::{IntegerType, declared_integer_type};
 use crate::temporal::is_wall_clock;
 use crate::trace::{Scope, Source, Step, call, rounded_operand, traces_column};
 use common::schema::SqlType;
-use common::value::ValueType;
+use common::value::{ValueType, is_json};
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
 
@@ -13,6 +13,9 @@ const SELECTING: [&str; 10] =
     ["any_value", "coalesce", "exact_name", "first_value", "greatest", "last_value", "least", "max", "min", "mode"];
 /// Those that never return their second argument.
 const SELECTING_BY: [&str; 5] = ["lag", "lead", "nth_value", "nullif", "percentile_disc"];
+/// Those that return a document or its parts as they are stored.
+const JSON_PARTS: [&str; 7] =
+    ["as_json", "json_array_elements", "json_extract", "json_extract_path", "json_get", "json_get_path", "jsonb_array_elements"];
 
 /// Runs a visitor on the sources of one value.
 pub(super) type Trace<'a> = &'a dyn Fn(&mut dyn FnMut(Source<'_>) -> Step) -> bool;
@@ -41,6 +44,7 @@ fn sql_type(plan: &LogicalPlan, at: usize, field: &Field, narrows: bool) -> Opti
             IntegerType::Bigint => None,
             IntegerType::Numeric => Some(SqlType::Numeric(0)),
         },
+        DataType::Utf8 if is_json(field) => trace(&mut stored_jsonb).then_some(SqlType::Jsonb),
         DataType::Float32 => Some(SqlType::Real),
         DataType::Time32(_) | DataType::Time64(_) => Some(SqlType::Time(None)),
         DataType::Timestamp(..) => Some(if is_wall_clock(plan, at) { SqlType::Timestamp(None) } else { SqlType::Timestamptz(None) }),
@@ -118,6 +122,17 @@ pub(super) fn least_scale(trace: Trace<'_>) -> Option<u8> {
         _ => Step::Follow,
     });
     least
+}
+
+/// Finds a `jsonb` column whose text reaches a value unchanged, as a whole or in parts.
+pub(super) fn stored_jsonb(source: Source<'_>) -> Step {
+    let passes_text = |name: &str| JSON_PARTS.contains(&name) || SELECTING.contains(&name) || SELECTING_BY.contains(&name);
+    match source {
+        Source::Stored { ty: Some(SqlType::Jsonb), .. } => Step::Found,
+        Source::Computed(expr, _) if is_reference(expr) || call(expr).is_some_and(|(name, _)| passes_text(name)) => Step::Follow,
+        Source::Computed(Expr::Case(_), _) | Source::Branches | Source::Unnested => Step::Follow,
+        _ => Step::Stop,
+    }
 }
 
 /// Only a column and a cast give a decimal a precision.

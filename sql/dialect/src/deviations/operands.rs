@@ -138,10 +138,18 @@ pub(super) fn node_rule(scope: &Scope<'_>) -> Option<&'static str> {
     }
 }
 
+/// The document of which a value is a part, or else the value.
+fn whole_document(mut value: &Expr) -> &Expr {
+    while let Some(("json_get" | "json_get_path", [document, _])) = call(value) {
+        value = document;
+    }
+    value
+}
+
 /// `concatenated` has the quoted literals that are written beside `||`.
 pub(super) fn rule(expr: &Expr, scope: &Scope<'_>, concatenated: &BTreeSet<String>) -> Option<&'static str> {
     let is = |value: &Expr, kind: Kind| Kind::of_expr(value, scope) == Some(kind);
-    if text_operands(expr).iter().any(|value| is(value, Kind::Json) && Origins::of(value, scope).has_raw_json) {
+    if text_operands(expr).iter().any(|value| is(value, Kind::Json) && Origins::of(whole_document(value), scope).has_raw_json) {
         return Some("jsonb-text");
     }
     match (expr, call(expr)) {

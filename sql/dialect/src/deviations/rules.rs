@@ -144,10 +144,10 @@ pub const DEVIATIONS: [Deviation; 40] = [
     },
     Deviation {
         rule: "like-escape",
-        message: "PostgreSQL rejects a LIKE pattern that ends in its escape character: double the last backslash",
+        message: "a LIKE pattern can end in its escape character, which PostgreSQL rejects: double its backslashes, or write ESCAPE ''",
     },
     Deviation {
         rule: "null-character",
-        message: "chr(0) puts a null character into text, which PostgreSQL rejects: use another character, or bytea",
+        message: "the argument of chr can be 0, which gives a null character here and an error in PostgreSQL: avoid 0, or use bytea",
     },
 ];

@@ -1,9 +1,10 @@
 //! Deviations that show in the statement as written. Rewrites remove most of these names before planning.
 
+use crate::functions::arguments;
 use crate::traversal::Visit;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, Select, SelectItem, Statement,
-    TableFactor, Value, Visitor,
+    TableFactor, UnaryOperator, Value, Visitor,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
 use std::collections::{BTreeSet, HashSet};
@@ -64,7 +65,7 @@ impl Visitor for Finder {
         self.found.extend(match expr {
             Expr::Like { pattern, escape_char, .. } | Expr::ILike { pattern, escape_char, .. } => {
                 let has_backslash = escape_char.as_ref().is_none_or(|escape| escape.clone().into_string().as_deref() == Some("\\"));
-                (has_backslash && ends_in_escape(&quoted(pattern).unwrap_or_default())).then_some("like-escape")
+                (has_backslash && may_end_in_escape(pattern)).then_some("like-escape")
             }
             Expr::Cast { data_type, .. } => type_rule(data_type),
             Expr::TypedString(typed) => type_rule(&typed.data_type),
@@ -87,8 +88,46 @@ fn quoted(expr: &Expr) -> Option<String> {
     if let Expr::Value(value) = expr { value.clone().into_string() } else { None }
 }
 
-fn ends_in_escape(pattern: &str) -> bool {
-    (pattern.len() - pattern.trim_end_matches('\\').len()) % 2 == 1
+/// An expression without its parentheses and casts.
+fn bare(mut expr: &Expr) -> &Expr {
+    while let Expr::Nested(inner) | Expr::Cast { expr: inner, .. } = expr {
+        expr = inner;
+    }
+    expr
+}
+
+/// Judges a `LIKE` pattern by its last part. A bound parameter is a literal here.
+fn may_end_in_escape(pattern: &Expr) -> bool {
+    match bare(pattern) {
+        literal @ Expr::Value(_) => quoted(literal).is_some_and(|text| (text.len() - text.trim_end_matches('\\').len()) % 2 == 1),
+        Expr::BinaryOp { left, op: BinaryOperator::StringConcat, right } => parts_may_end_in_escape(&[&**left, &**right]),
+        Expr::Array(patterns) => patterns.elem.iter().any(may_end_in_escape),
+        Expr::Function(function) if matches!(name_of(&function.name).as_str(), "all" | "concat" | "lower" | "upper") => {
+            arguments(function).is_none_or(|parts| parts_may_end_in_escape(&parts))
+        }
+        _ => true,
+    }
+}
+
+/// The same for a concatenation. A literal that is empty or has only backslashes continues the part before it.
+fn parts_may_end_in_escape(parts: &[&Expr]) -> bool {
+    let is_final = |part: &&Expr| quoted(bare(part)).is_some_and(|text| text.contains(|c: char| c != '\\'));
+    parts[parts.iter().rposition(is_final).unwrap_or(0)..].iter().copied().any(may_end_in_escape)
+}
+
+/// Judges the argument of `chr`. An offset from a positive constant, as in `65 + n`, counts as positive.
+fn may_be_zero(code: &Expr) -> bool {
+    let is_negated = |term: &Expr| matches!(bare(term), Expr::UnaryOp { op: UnaryOperator::Minus, .. });
+    match bare(code) {
+        Expr::Value(value) => value.to_string().trim_matches('\'').parse::<f64>().is_ok_and(|number| number < 1.0),
+        Expr::BinaryOp { left, op: BinaryOperator::Plus, right } => {
+            (may_be_zero(left) && may_be_zero(right)) || is_negated(left) || is_negated(right)
+        }
+        Expr::Function(function) if name_of(&function.name) == "ascii" => {
+            arguments(function).and_then(|args| quoted(args.first()?)).is_none_or(|text| text.is_empty())
+        }
+        _ => true,
+    }
 }
 
 fn type_rule(ty: &DataType) -> Option<&'static str> {
@@ -98,7 +137,7 @@ fn type_rule(ty: &DataType) -> Option<&'static str> {
 fn call_rule(function: &Function) -> Option<&'static str> {
     match name_of(&function.name).as_str() {
         "to_char" | "to_date" | "to_timestamp" => may_be_c_format(function)?.then_some("c-format"),
-        "chr" => (function.args.to_string() == "(0)").then_some("null-character"),
+        "chr" => may_be_zero(arguments(function)?.first()?).then_some("null-character"),
         name => name_rule(name),
     }
 }

@@ -82,6 +82,7 @@ const CASES: &[(&str, &str, &str)] = &[
         r#"select (select c0 from (select 1, 2) as "$assigned2" (c0, c1))"#,
     ),
     ("jsonb-text", "select doc::text from deviation_input", "select doc::jsonb::text as a, doc ->> 'a' as b from deviation_input"),
+    ("jsonb-text", "select (doc -> 'a')::text from deviation_input", "select (doc::jsonb -> 'a')::text from deviation_input"),
     ("mixed-types", "select case when n > 0 then n else 'none' end from t", "select case when n > 0 then n else '0' end from t"),
     ("mixed-types", "select case when n > 0 then n else s end from t", "select case when n > 0 then ts else '2026-01-01' end from t"),
     ("mixed-types", "select n from t union all select s from t", "select j::text from t union all select s from t"),
@@ -89,7 +90,10 @@ const CASES: &[(&str, &str, &str)] = &[
     ("text-as-json", "select s -> 'a' from t", "select s::jsonb -> 'a' -> 'b' from t"),
     ("json-boolean", "select (j -> 'a')::boolean from t", "select (j ->> 'a')::boolean from t"),
     ("like-escape", r"select s like 'a\' from t", r"select s like 'a\\' as a, s like 'a\' escape '!' as b from t"),
-    ("null-character", "select chr(0)", "select chr(10), chr(n::int) from t"),
+    ("like-escape", "select 'a' like '%' || s from t", "select 'a' like '%' || s || '%' as a, 'a' like lower(concat(s, '%')) as b from t"),
+    ("like-escape", r"select s like 'a\' || '' from t", r"select s like 'a\' || '%' from t"),
+    ("null-character", "select chr(0)", "select chr(10), chr(65 + n::int) from t"),
+    ("null-character", "select chr(n::int) from t", "select chr((ascii('a') + n)::int) from t"),
 ];
 
 const ORDINARY: [&str; 3] = [

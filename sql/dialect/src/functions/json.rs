@@ -1,19 +1,35 @@
 //! JSON functions, and the functions behind the JSON operators. A document is JSON text or a map of undeclared attributes.
 
-use super::document::{Jsonb, element, elements, excerpt, key, member, members, position, quote, unquote, validate};
+use super::document::{Jsonb, element, elements, excerpt, jsonb_text, key, member, members, position, quote, unquote, validate};
 use super::marks::Mark;
 use super::row_function::Param::{Any, Document, Key, Text, Texts};
 use super::row_function::{Out, Returns, Row, RowFunction, function};
 use super::values::{json_of, jsons_of, list_at, text_list, text_of};
 use crate::error::{sql_err, sql_error};
+use crate::scalar::Scalar;
 use bigdecimal::RoundingMode;
 use common::value::is_json;
-use datafusion::arrow::array::{Array, AsArray};
+use datafusion::arrow::array::{Array, AsArray, StringArray};
+use datafusion::arrow::compute;
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
+use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF};
 use std::borrow::Cow;
 
 pub(super) fn functions() -> Vec<RowFunction> {
     [casts(), accessors(), operators(), constructors()].into_iter().flatten().collect()
+}
+
+/// `jsonb_normalized(document)` has the field of its argument. Unlike a cast, it passes on a text that is no valid `jsonb`.
+pub(super) fn normalizer() -> ScalarUDF {
+    ScalarUDF::from(Scalar::new("jsonb_normalized", normalize).arity(1))
+}
+
+fn normalize(args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+    let texts = compute::cast(args.args[0].to_array(args.number_rows)?.as_ref(), &DataType::Utf8)?;
+    let normalized = |text: &str| jsonb_text(text).unwrap_or_else(|| text.to_owned());
+    let documents: StringArray = texts.as_string::<i32>().iter().map(|text| text.map(normalized)).collect();
+    Ok(ColumnarValue::Array(compute::cast(&documents, args.return_type())?))
 }
 
 /// With a second argument, a cast gives null for invalid input.
@@ -51,6 +67,7 @@ fn accessors() -> Vec<RowFunction> {
         function("json_extract", &[Document, Key], Returns::Json, |row| extract(row, Form::Json)),
         function("json_extract_string", &[Document, Key], Returns::Text, |row| extract(row, Form::Text)),
         function("json_extract_scalar", &[Document, Key], Returns::Text, |row| extract(row, Form::Scalar)).requiring(1),
+        function("jsonb_part_text", &[Text], Returns::Text, |row| Ok(part_text(row.text(0)).map_or(Out::Null, Out::Text))),
         function("json_typeof", &[Document], Returns::Text, |row| Ok(Out::text(type_name(validate(&document(row, 0)?)?)))),
         function("jsonb_array_length", &[Document], Returns::Int, |row| Ok(Out::count(array(&document(row, 0)?)?.len()))),
         function("jsonb_array_elements", &[Document], Returns::Texts, |row| {
@@ -237,6 +254,12 @@ fn part<'a>(found: Option<&str>, form: Form) -> Out<'a> {
         Form::Text | Form::Scalar => unquote(json).map(Cow::into_owned),
     });
     text.map_or(Out::Null, Out::text)
+}
+
+/// A part of a stored `jsonb` as `->>` gives it.
+fn part_text(json: &str) -> Option<Cow<'_, str>> {
+    let text = unquote(json)?;
+    Some(if json.starts_with('"') { text } else { jsonb_text(json).map_or(text, Cow::Owned) })
 }
 
 fn rest(row: &Row<'_>) -> Vec<Option<String>> {

@@ -72,6 +72,7 @@ pub(crate) fn install(parts: &mut Parts) {
     .flat_map(|of| of())
     .map(RowFunction::udf)
     .chain(marks::functions())
+    .chain([json::normalizer()])
     .collect();
     parts.scalar_functions.extend(functions.iter().cloned());
     parts.scalar_functions.extend(overrides::functions());

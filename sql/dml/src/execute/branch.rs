@@ -129,6 +129,9 @@ impl Executor<'_> {
     /// Evaluates the constants of a branch. One that does not fit its column fails the statement even if no row matches.
     pub(super) async fn bind(&mut self, branch: &mut Branch<'_>) -> Result<()> {
         for Arm { clause, target, constants, .. } in &mut branch.arms {
+            for (at, operand) in clause.values.iter().enumerate() {
+                self.note_text(target, at, operand);
+            }
             let all = clause.values.iter().enumerate();
             let (positions, operands): (Vec<_>, Vec<_>) =
                 all.filter(|(_, value)| value.expression().is_none() && !value.is_default()).unzip();

@@ -4,7 +4,7 @@
 
 use super::state::Executor;
 use crate::rows::{Target, is_relational};
-use crate::syntax::{Body, Cursor, Dml, Kind, Operand, tokens};
+use crate::syntax::{Body, Cursor, Dml, Kind, Operand, Term, Token, tokens};
 use crate::values::check_assignable;
 use common::schema::Table;
 use datafusion::arrow::datatypes::{DataType, Field, Fields};
@@ -14,6 +14,9 @@ pub(super) const REPEATED_KEY: &str =
     "ON CONFLICT DO UPDATE has written a key twice, which PostgreSQL rejects: insert each key once [repeated-key]";
 pub(super) const UNCHECKED_KEYS: &str = "ON CONFLICT DO UPDATE has filled the write buffer, so a later row with the same key \
                                          updates its row again: insert each key once [repeated-key]";
+/// The notice for a parameter that the client has declared as text. Some drivers declare every string so.
+pub const TEXT_PARAMETER: &str = "a parameter of type text is assigned to a column of another type, which PostgreSQL rejects: \
+                                  cast it, or leave its type unspecified [assignment-type]";
 const WINDOW_FUNCTION: &str = "PostgreSQL rejects a window function in SET and RETURNING: compute it in a subquery [write-window]";
 
 /// The words that end an item of a select list.
@@ -85,7 +88,11 @@ fn assignment(value: &Field, column: &str, to: PgType, is_untyped: impl FnOnce()
         _ if from == text => to != text && !is_untyped(),
         _ => check_assignable(value, column, to).is_err(),
     };
-    is_rejected.then(|| format!("column \"{column}\" is of type {to}, to which PostgreSQL assigns no {from}: cast it [assignment-type]"))
+    is_rejected.then(|| mismatch(column, from, to))
+}
+
+fn mismatch(column: &str, from: PgType, to: PgType) -> String {
+    format!("column \"{column}\" is of type {to}, to which PostgreSQL assigns no {from}: cast it [assignment-type]")
 }
 
 impl Executor<'_> {
@@ -105,6 +112,35 @@ impl Executor<'_> {
         }
     }
 
+    /// Checks whether an operand is a literal or a parameter of type text, for a column of another type.
+    pub(super) fn note_text(&mut self, target: &Target, at: usize, operand: &Operand) {
+        let (to, text) = (target.wire_type(at), PgType::from(Scalar::Text));
+        match (&operand.term, operand.ty) {
+            _ if to == text => {}
+            (_, Some(ty)) => self.transaction.warnings.extend((ty == text).then(|| mismatch(&target.names()[at], text, to))),
+            (Term::Parameter(position), None) => self.note_parameter(*position),
+            (Term::Expression(expression), None) => self.note_bare_parameter(expression),
+            _ => {}
+        }
+    }
+
+    /// Checks a parameter for a column that is not text.
+    fn note_parameter(&mut self, position: usize) {
+        if self.text_parameters.binary_search(&position).is_ok() && !self.transaction.warnings.contains(TEXT_PARAMETER) {
+            self.transaction.warnings.insert(TEXT_PARAMETER.to_owned());
+        }
+    }
+
+    /// The same for an expression, if that is only a parameter.
+    fn note_bare_parameter(&mut self, expression: &str) {
+        if !self.text_parameters.is_empty()
+            && is_untyped(expression)
+            && let Some(position) = tokens(expression).find_map(Token::parameter)
+        {
+            self.note_parameter(position);
+        }
+    }
+
     /// Checks the result `value` of an operand for a column of `target`.
     pub(super) fn note_assignment(&mut self, target: &Target, at: usize, operand: &Operand, value: &Field) {
         let is_plain = || operand.expression().is_none_or(|text| is_untyped(text) || generates_uuid(text, target.wire_type(at)));
@@ -117,6 +153,12 @@ impl Executor<'_> {
         for (at, (field, name)) in fields.iter().zip(target.names()).enumerate() {
             let is_plain = || may_be_untyped(items.as_deref(), fields.len(), at) || generates_uuid(query, target.wire_type(at));
             self.transaction.warnings.extend(assignment(field, name, target.wire_type(at), is_plain));
+            if !self.text_parameters.is_empty()
+                && target.wire_type(at) != PgType::from(Scalar::Text)
+                && let Some(items) = items.as_deref().filter(|items| items.len() == fields.len())
+            {
+                self.note_bare_parameter(items[at]);
+            }
         }
     }
 }

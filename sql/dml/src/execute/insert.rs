@@ -215,6 +215,9 @@ impl Executor<'_> {
         match &insert.source {
             Source::Query(sql) => self.note_selected(target, sql.strip_prefix(relation.dml.with.as_str()).unwrap_or(sql), fields),
             Source::Values(rows) => {
+                for (column, operand) in rows.iter().flat_map(|row| row.iter().enumerate()) {
+                    self.note_text(target, column, operand);
+                }
                 for (at, field) in evaluated {
                     let (row, column) = (at / rows[0].len(), at % rows[0].len());
                     self.note_assignment(target, column, &rows[row][column], field);

@@ -28,5 +28,6 @@ mod single_row;
 mod state;
 mod statement;
 
+pub use deviations::TEXT_PARAMETER;
 pub use state::{Context, Executor};
 pub use statement::Outcome;

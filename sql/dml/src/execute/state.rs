@@ -38,6 +38,8 @@ pub struct Executor<'a> {
     pub(super) host: &'a dyn Host,
     pub(super) transaction: &'a mut Transaction,
     pub(super) context: Context<'a>,
+    /// The positions of the parameters that the client has declared as text, in ascending order.
+    pub(super) text_parameters: &'a [usize],
     start: Savepoint,
     pub(super) pins: Pins,
     /// With the results of the statements inside `WITH`.
@@ -66,6 +68,7 @@ impl<'a> Executor<'a> {
             host,
             transaction,
             context,
+            text_parameters: &[],
             start,
             pins,
             overlays,
@@ -78,6 +81,13 @@ impl<'a> Executor<'a> {
             nested: Vec::new(),
             unchecked: None,
         }
+    }
+
+    /// Names the parameters that the client has declared as text, by their ascending positions from 0.
+    #[must_use]
+    pub fn with_text_parameters(mut self, positions: &'a [usize]) -> Self {
+        self.text_parameters = positions;
+        self
     }
 
     /// Whether the transaction commits early, with a warning, where it would otherwise fail. DDL has made a block irreversible anyway.

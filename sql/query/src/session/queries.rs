@@ -9,8 +9,11 @@ use datafusion::common::ScalarValue;
 use datafusion::execution::session_state::SessionState;
 use datafusion::physical_plan::SendableRecordBatchStream;
 use datafusion::sql::parser::Statement;
+use datafusion::sql::sqlparser::ast::{self, Expr, Value};
 use sql_dialect::{Deviation, SessionValues, SqlVersion, deviations};
 use std::collections::HashMap;
+use std::convert::Infallible;
+use std::ops::ControlFlow;
 
 type Answer = (SendableRecordBatchStream, Vec<Deviation>);
 
@@ -76,6 +79,30 @@ async fn resolved(
     let (tables, compared) = (table_names(&statement, looks_back), compared_parameters(&statement));
     let written = (!SqlVersion::of(session.config_options()).is_v1()).then(|| statement.clone());
     let plan = plan_read(session, statement, params).await?.plan;
-    let labels = if let Some(Statement::Statement(written)) = &written { deviations(written, &plan, &plan) } else { Vec::new() };
+    let labels = if let Some(Statement::Statement(written)) = written {
+        deviations(&with_literals(*written, params), &plan, &plan)
+    } else {
+        Vec::new()
+    };
     Ok(Resolved { plan, labels, values: params.to_vec(), tables, compared })
+}
+
+/// Replaces the text and integer parameters by their values, which some deviations depend on.
+fn with_literals(mut statement: ast::Statement, params: &[ScalarValue]) -> ast::Statement {
+    let literal = |name: &str| {
+        let value = params.get(name.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1)?)?;
+        match value.try_as_str() {
+            Some(text) => text.map(|text| Value::SingleQuotedString(text.to_owned())),
+            None => value.data_type().is_integer().then(|| Value::Number(value.to_string(), false)),
+        }
+    };
+    let ControlFlow::<Infallible>::Continue(()) = sql_dialect::traversal::visit_expressions_mut(&mut statement, |expr| {
+        if let Expr::Value(ast::ValueWithSpan { value: Value::Placeholder(name), .. }) = &*expr
+            && let Some(value) = literal(name)
+        {
+            *expr = Expr::value(value);
+        }
+        ControlFlow::Continue(())
+    });
+    statement
 }
