@@ -4,7 +4,7 @@ use crate::functions::arguments;
 use crate::traversal::Visit;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, Select, SelectItem, Statement,
-    TableFactor, UnaryOperator, Value, Visitor,
+    TableFactor, Value, Visitor,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
 use std::collections::{BTreeSet, HashSet};
@@ -115,19 +115,10 @@ fn parts_may_end_in_escape(parts: &[&Expr]) -> bool {
     parts[parts.iter().rposition(is_final).unwrap_or(0)..].iter().copied().any(may_end_in_escape)
 }
 
-/// Judges the argument of `chr`. An offset from a positive constant, as in `65 + n`, counts as positive.
+/// Judges the argument of `chr`.
 fn may_be_zero(code: &Expr) -> bool {
-    let is_negated = |term: &Expr| matches!(bare(term), Expr::UnaryOp { op: UnaryOperator::Minus, .. });
-    match bare(code) {
-        Expr::Value(value) => value.to_string().trim_matches('\'').parse::<f64>().is_ok_and(|number| number < 1.0),
-        Expr::BinaryOp { left, op: BinaryOperator::Plus, right } => {
-            (may_be_zero(left) && may_be_zero(right)) || is_negated(left) || is_negated(right)
-        }
-        Expr::Function(function) if name_of(&function.name) == "ascii" => {
-            arguments(function).and_then(|args| quoted(args.first()?)).is_none_or(|text| text.is_empty())
-        }
-        _ => true,
-    }
+    let Expr::Value(value) = bare(code) else { return true };
+    value.to_string().trim_matches('\'').parse::<f64>().is_ok_and(|number| number < 1.0)
 }
 
 fn type_rule(ty: &DataType) -> Option<&'static str> {

@@ -92,8 +92,8 @@ const CASES: &[(&str, &str, &str)] = &[
     ("like-escape", r"select s like 'a\' from t", r"select s like 'a\\' as a, s like 'a\' escape '!' as b from t"),
     ("like-escape", "select 'a' like '%' || s from t", "select 'a' like '%' || s || '%' as a, 'a' like lower(concat(s, '%')) as b from t"),
     ("like-escape", r"select s like 'a\' || '' from t", r"select s like 'a\' || '%' from t"),
-    ("null-character", "select chr(0)", "select chr(10), chr(65 + n::int) from t"),
-    ("null-character", "select chr(n::int) from t", "select chr((ascii('a') + n)::int) from t"),
+    ("null-character", "select chr(0)", "select chr(10) from t"),
+    ("null-character", "select chr(65 + n::int) from t", "select chr(65::int) from t"),
 ];
 
 const ORDINARY: [&str; 3] = [

@@ -1,4 +1,4 @@
-//! Requests to the master: the commands of `Submit`, and the lifetimes of claims, bulk ingests and undo data.
+//! Requests to the master: the commands of `Submit`.
 
 use super::telemetry::TelemetryRequest;
 use super::{
@@ -50,7 +50,7 @@ pub enum Command {
         /// New and changed ones.
         put: Vec<PutDefinition>,
         /// Names of removed ones, the environment's mark included. Those of production are retired: their tables stay to be read
-        /// under a name of their own, for [`UNDO_TTL`]. Also lookup tables that an environment is not to have for itself any more.
+        /// under a name of their own, for [`UNDO_TTL`](super::UNDO_TTL). Also lookup tables that an environment is not to have for itself any more.
         remove: Vec<String>,
         /// The [`crate::catalog::Catalog::definitions_version`] that the change was planned on; `None`: whatever there is. With it the
         /// same again is answered as done, so that it may be sent again when its answer is lost.
@@ -115,7 +115,7 @@ pub enum Command {
         whole: bool,
         /// The runner's name, for people.
         runner: String,
-        /// Whether the claim expires after [`SHORT_CLAIM_TTL`] instead of [`CLAIM_TTL`].
+        /// Whether the claim expires after [`SHORT_CLAIM_TTL`](super::SHORT_CLAIM_TTL) instead of [`CLAIM_TTL`](super::CLAIM_TTL).
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         short_ttl: bool,
         /// The cut for which the run computes.
@@ -211,7 +211,7 @@ pub enum Command {
         /// The watermark.
         at: Micros,
     },
-    /// Opens or keeps open a bulk ingest; not a Raft entry, it ends by itself after [`INGEST_TTL`].
+    /// Opens or keeps open a bulk ingest; not a Raft entry, it ends by itself after [`INGEST_TTL`](super::INGEST_TTL).
     OpenIngest {
         /// `dataset.name`.
         name: String,
@@ -484,15 +484,6 @@ impl Command {
         self
     }
 }
-
-/// The TTL that runners ask for. It bounds the time for which the run of a killed process blocks its windows.
-pub const SHORT_CLAIM_TTL: std::time::Duration = std::time::Duration::from_secs(3);
-/// The TTL of any other claim. Runners up to release 0.2.0 renew their claims only every 5 s.
-pub const CLAIM_TTL: std::time::Duration = std::time::Duration::from_secs(30);
-/// An open ingest that is not kept for this long is closed.
-pub const INGEST_TTL: std::time::Duration = std::time::Duration::from_secs(10);
-/// How long what a change has replaced is kept.
-pub const UNDO_TTL: std::time::Duration = std::time::Duration::from_secs(7 * 86_400);
 
 impl super::table_admin::UndoCommand {
     /// The command that carries it.

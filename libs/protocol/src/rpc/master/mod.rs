@@ -1,6 +1,7 @@
 //! Messages of `stele.v1.Master`, the control plane. All of them are JSON documents.
 //!
 //! - `command`, `arguments`, `reply`: requests to the master, and its replies.
+//! - `lifetimes`: how long claims, bulk ingests and undo data last.
 //! - `attribution`: the authors of commands.
 //! - `heartbeat`: tablet server reports and tablet assignments.
 //! - [`wal`]: the part of heartbeats about replicated WALs.
@@ -20,6 +21,7 @@ mod backups;
 mod command;
 mod copies;
 mod heartbeat;
+mod lifetimes;
 pub mod read_replicas;
 mod reply;
 mod reports;
@@ -32,7 +34,7 @@ pub mod wal;
 pub use admin::{LostWrites, Procedure, ProcedureView, TabletView};
 pub use arguments::{PutDefinition, WatchRequest};
 pub use backups::{BackupCommand, CopySource};
-pub use command::{CLAIM_TTL, Command, INGEST_TTL, SHORT_CLAIM_TTL, UNDO_TTL};
+pub use command::Command;
 pub use copies::{
     BackedUpDefinition, BackupContents, BackupPart, RestoreTarget, Schedule, SnapshotPartView, SnapshotStage, SnapshotView, TableSelection,
     TableSource,
@@ -40,6 +42,7 @@ pub use copies::{
 pub use heartbeat::{
     Assessment, Assignments, DesiredTablet, Maintained, Maintenance, Report, SplitBy, SplitPoint, TabletReport, TabletState,
 };
+pub use lifetimes::{CLAIM_TTL, INGEST_TTL, SHORT_CLAIM_TTL, UNDO_TTL};
 pub use reply::{MasterNode, Reply};
 pub use reports::{FailureReport, PodReport, PodState, TableReport, report_message};
 pub use retention::ExpiryStep;
