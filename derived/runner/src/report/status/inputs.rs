@@ -60,7 +60,8 @@ impl StatusInputs<'_> {
         if self.running.contains_key(name) || (self.awaits_audit)(name) {
             return false;
         }
-        let Some(decision) = self.decisions.of(name) else { return true };
+        // The compilation of a new plain view can be deferred, and its first run follows that.
+        let Some(decision) = self.decisions.of(name) else { return self.artifacts.contains_key(name) || (self.broken)(name).is_some() };
         let claimed = self.published(name).is_some_and(|p| !p.claimed.is_empty());
         if decision.is_behind && !self.is_paused(name) {
             return false;
@@ -191,5 +192,36 @@ fn run(record: &RunRecord) -> RunStatus {
         duration_ms: (record.ended_at.0 - record.started_at.0) / 1000,
         rows_out: record.rows_out,
         rows_changed: record.rows_changed,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::status::StatusSnapshot;
+
+    #[test]
+    fn a_definition_that_is_not_compiled_yet_is_not_settled_unless_it_is_broken() {
+        for (error, state) in [(None, TableState::Waiting), (Some("its input is missing"), TableState::Broken)] {
+            let inputs = StatusInputs {
+                now: Micros(0),
+                catalog: &Catalog::default(),
+                decisions: &Decider::default(),
+                failures: &FailedTables::new(),
+                lags: &HashMap::new(),
+                artifacts: &BTreeMap::new(),
+                running: &HashMap::new(),
+                last: &HashMap::new(),
+                broken: &|_| error.map(str::to_owned),
+                repairs: &BTreeMap::new(),
+                late_rows: &|_, _| 0,
+                queued: &HashMap::new(),
+                awaits_audit: &|_| false,
+                pod: &|_| None,
+            };
+            let (mut seen, table) = (StatusSnapshot::default(), inputs.table("app.view"));
+            seen.update("app.view", &inputs);
+            assert_eq!((table.state, table.settled, seen.settled()), (state, error.is_some(), error.is_some()));
+        }
     }
 }
