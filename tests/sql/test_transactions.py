@@ -3,6 +3,7 @@
 import itertools
 import os
 import random
+import signal
 import subprocess
 import threading
 import time
@@ -310,6 +311,38 @@ def test_a_query_after_a_blind_write_has_whole_commits(sql, other, source):
     while_rows_change_together(sql, "u", read)
 
 
+@contextmanager
+def paused_servers(cluster):
+    try:
+        for server in cluster.servers:
+            server.signal(signal.SIGSTOP)
+        yield
+    finally:
+        for server in cluster.servers:
+            server.signal(signal.SIGCONT)
+    cluster.recover()
+
+
+def test_a_table_that_misses_a_snapshot_fails_its_later_read(cluster, sql, other):
+    sql.execute("begin read only")
+    with paused_servers(cluster):
+        sql.execute("select * from generate_series(1, 2)")
+    other.execute("update t set note = 'c'")
+    with pytest.raises(errors.SerializationFailure, match="did not answer"):
+        notes(sql)
+    sql.execute("rollback")
+
+
+def test_the_first_query_of_a_snapshot_waits_for_its_tables(cluster, sql, warnings):
+    sql.execute("begin read only")
+    with ThreadPoolExecutor() as pool, paused_servers(cluster):
+        first = pool.submit(notes, sql)
+        # Longer than a snapshot waits.
+        time.sleep(2)
+    assert first.result() == notes(sql) == "1a 2b" and not warnings
+    sql.execute("rollback")
+
+
 def test_for_update_protects_its_rows_across_a_move(cluster, sql, other):
     sql.execute("begin; select note from t where id = 1 for update")
     move(cluster, "public.t")
@@ -372,14 +405,7 @@ def transfers(gateways):
         totals.append(value(sql, TOTAL))
         totals.append(value(sql, "select sum(cents) % 2 from checking"))
         sql.execute("begin read only")
-        notices = []
-        sql.add_notice_handler(lambda notice: notices.append(notice.message_primary))
-        total = value(sql, "select sum(cents) from checking") + 2 * value(sql, "select count(*) from receipts")
-        # A table that does not answer in time joins the snapshot later, with this warning.
-        if any("not in the transaction's snapshot" in notice for notice in notices):
-            print(f"a total of {total}, with a warning")
-        else:
-            totals.append(total)
+        totals.append(value(sql, "select sum(cents) from checking") + 2 * value(sql, "select count(*) from receipts"))
 
     def client(work, gateway):
         while not stop.is_set():

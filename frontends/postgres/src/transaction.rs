@@ -4,6 +4,7 @@
 
 use crate::settings::Settings;
 use crate::settings::Values;
+use common::ids::TableId;
 use gateway::frontend::ddl::TemporarySchema;
 use query::client::Pins;
 use sql_dialect::ddl::OnCommit;
@@ -32,14 +33,21 @@ pub(crate) struct Transaction {
     /// Present from the first query of a block that reads one version of each table.
     pub pins: Option<Pins>,
     /// The pinned tables that are not at the cut of the others.
-    pub missed: Vec<common::ids::TableId>,
+    pub missed: Vec<TableId>,
+    /// The writable tables that the snapshot lacks because they did not answer. A later version could have a part of a commit.
+    pub unanswered: Vec<TableId>,
     pub savepoints: Vec<Savepoint>,
     /// The `REFRESH` statements that run again after the commit, with their settings.
     pub refreshes: BTreeMap<String, Arc<Values>>,
     /// The last statements, if they are renames that have yet to take effect.
-    pub renames: Vec<String>,
-    /// The table that each of them named when it was accepted.
-    pub renamed: Vec<common::ids::TableId>,
+    pub renames: Vec<Rename>,
+}
+
+#[derive(Clone)]
+pub(crate) struct Rename {
+    pub sql: String,
+    /// The table that it named when it was accepted.
+    pub table: TableId,
 }
 
 pub(crate) struct Savepoint {
@@ -51,7 +59,7 @@ pub(crate) struct Savepoint {
 /// The temporary tables of a session.
 pub(crate) struct Temporary {
     pub schema: TemporarySchema,
-    pub tables: BTreeMap<common::ids::TableId, TemporaryTable>,
+    pub tables: BTreeMap<TableId, TemporaryTable>,
 }
 
 #[derive(Clone, Copy, Default)]

@@ -27,6 +27,15 @@ const MAX_PINNED_TABLETS: usize = 256;
 /// A table that is unavailable must not hold up a transaction that never reads it.
 const PIN_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The versions that a read-only transaction takes at its first query.
+pub(crate) struct TransactionSnapshot {
+    pub pins: Pins,
+    /// The derived tables that are not at the cut of the others.
+    pub missed: Vec<TableId>,
+    /// The writable tables that did not answer. Empty for reads that allow staleness, which are atomic only by row.
+    pub unanswered: Vec<TableId>,
+}
+
 impl Backend {
     fn options(&self, settings: &Values) -> PostgresOptions {
         PostgresOptions {
@@ -184,10 +193,9 @@ impl Backend {
         Ok(self.client.guard(Action::Query, std::pin::pin!(read)).await?.0)
     }
 
-    /// The current versions of the readable tables. A table that is left out is pinned by the first query that reads it.
-    ///
-    /// Also returns the derived tables that are not at the cut of the others.
-    pub(crate) async fn pin_tables(&self, level: Option<ReadLevel>, options: &CutOptions) -> Result<(Pins, Vec<TableId>)> {
+    /// The current versions of the readable tables. Tables beyond the budget of tablets are left out.
+    pub(crate) async fn pin_tables(&self, level: Option<ReadLevel>, options: &CutOptions) -> Result<TransactionSnapshot> {
+        let is_strong = level.is_none();
         let (caller, cluster) = (self.caller()?, self.cluster_at(level));
         let (catalog, mut budget, mut snapshots) = (authorized::catalog(self.frontend.app(), &caller), MAX_PINNED_TABLETS, Vec::new());
         let is_read = |table: &&Arc<Table>| table.kind != TableKind::System && !table.spec.is_view() && caller.read(table).is_ok();
@@ -207,7 +215,9 @@ impl Backend {
             }
         }
         let (raw, others) = tokio::join!(cluster.snapshots(&raw, Some(PIN_TIMEOUT)), futures::future::join_all(snapshots));
+        let unanswered = raw.iter().filter(|(_, snapshot)| is_strong && snapshot.is_err()).map(|(table, _)| *table).collect();
         let raw = raw.into_iter().filter_map(|(table, snapshot)| Some((table, snapshot.ok()?.version)));
-        Ok((raw.chain(others.into_iter().flatten()).chain(cut.versions).collect(), cut.missed))
+        let pins = raw.chain(others.into_iter().flatten()).chain(cut.versions).collect();
+        Ok(TransactionSnapshot { pins, missed: cut.missed, unanswered })
     }
 }

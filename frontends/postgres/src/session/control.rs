@@ -31,11 +31,10 @@ impl Session<'_> {
                 Ok("RELEASE")
             }
             Control::RollbackTo(name) => {
-                let (at, Transaction { status, writes, savepoints, renames, renamed, .. }) = (self.savepoint(name)?, &mut self.transaction);
+                let (at, Transaction { status, writes, savepoints, renames, .. }) = (self.savepoint(name)?, &mut self.transaction);
                 writes.roll_back_to(savepoints[at].writes)?;
                 savepoints.truncate(at + 1);
                 renames.clear();
-                renamed.clear();
                 self.portals.retain(|_, portal| portal.savepoints <= at);
                 (*status, self.settings) = (Status::Block, savepoints[at].settings.clone());
                 self.temporary_tables().filter(|table| table.savepoints > Some(at)).for_each(|table| table.end_transaction(false));

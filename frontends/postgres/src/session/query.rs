@@ -138,25 +138,32 @@ impl Session<'_> {
 
     /// A query sees its transaction's buffered writes. If it cannot, they are committed first, except in a block that can still roll back.
     async fn run_in_worker(&mut self, sql: &str, arguments: &Arguments) -> Result<Rows> {
-        if self.is_repeatable() && self.transaction.pins.is_none() {
-            let options = self.cut_options();
-            let (pins, missed) = self.backend.pin_tables(self.read_level(sql), &options).await?;
-            self.note_read(&pins);
-            (self.transaction.pins, self.transaction.missed) = (Some(pins), missed);
+        let mut is_first_snapshot = self.is_repeatable() && self.transaction.pins.is_none();
+        if is_first_snapshot {
+            self.take_snapshot(sql).await?;
         }
-        let (now, cut) = (self.transaction_start(), self.cut_options());
         loop {
+            let (now, cut) = (self.transaction_start(), self.cut_options());
             let (writes, settings, is_block) =
                 (&self.transaction.writes, &self.settings.current, self.transaction.status != Status::Implicit);
             let (mut pins, mut inputs) = (self.transaction.pins.clone().or_else(|| writes.has_writes().then(Vec::new)), Vec::new());
             if let Some(pins) = pins.as_mut().filter(|_| writes.has_writes()) {
                 inputs = writes.overlays(&self.backend.host(settings, None)?, sql, pins, None).await?;
             }
-            let versions = (pins.clone(), self.read_level(sql), cut.clone());
+            let versions = (pins.clone(), self.read_level(sql), cut);
             let stream =
                 self.wire.while_connected(self.backend.run(sql, settings, arguments.for_worker(), versions, inputs.clone(), now)).await?;
             let schema = stream.0.schema();
             let read = pins_of(&schema);
+            if read.iter().any(|(table, _)| self.transaction.unanswered.contains(table)) {
+                if !std::mem::take(&mut is_first_snapshot) {
+                    return Err(rolled_back("a table of this query did not answer when the transaction took its snapshot").into());
+                }
+                // The table answers now, and the client has seen nothing of the snapshot.
+                drop(stream);
+                self.take_snapshot(sql).await?;
+                continue;
+            }
             let missed = if writes.has_writes() { writes.missed_writes(&self.backend.host(settings, None)?, &read, &inputs) } else { None };
             let why = match missed {
                 None => {
@@ -177,7 +184,16 @@ impl Session<'_> {
         }
     }
 
-    /// Adds the tables to a transaction's snapshot that it lacks, because they are newer or did not answer.
+    async fn take_snapshot(&mut self, sql: &str) -> Result<()> {
+        let options = self.cut_options();
+        let snapshot = self.backend.pin_tables(self.read_level(sql), &options).await?;
+        self.note_read(&snapshot.pins);
+        let transaction = &mut self.transaction;
+        (transaction.pins, transaction.missed, transaction.unanswered) = (Some(snapshot.pins), snapshot.missed, snapshot.unanswered);
+        Ok(())
+    }
+
+    /// Adds the tables to a transaction's snapshot that it lacks, such as newer ones.
     fn pin_late(&mut self, mut read: Pins) -> Result<()> {
         let Some(kept) = &mut self.transaction.pins else { return Ok(()) };
         let (catalog, known) = (self.backend.frontend.cluster().catalog(), HashSet::<_>::from_iter(kept.iter().map(|(table, _)| *table)));

@@ -47,10 +47,10 @@ async fn check(app: &App, statement: &Statement<'_>) -> Result<Option<Vec<TableI
     }
 }
 
-/// Adds the renames that [`can_defer`] has accepted for these `tables`.
+/// Adds the renames that [`can_defer`] has accepted for these `tables`. The rows of their transaction are committed by now.
 pub(super) fn add(scope: &mut Scope, statement: &Statement<'_>, tables: &[TableId]) -> Result<()> {
-    let changed =
-        || Error::refused("a renamed table has changed meanwhile: run the transaction again").with_reason(Reason::SerializationFailure);
+    let message = "no table was renamed, because another session has changed one of the names: check them, and repeat the renames";
+    let changed = || Error::refused(message).with_reason(Reason::SerializationFailure);
     resolve(scope, statement).ok().flatten().filter(|found| found == tables).map(drop).ok_or_else(changed)
 }
 
