@@ -69,6 +69,7 @@ pub(super) async fn list(cluster: &Arc<Cluster>, scope: &Scope, leftovers: &Left
     }
     all.extend(scope.protected.iter().map(|name| entry("environment", name, "all rows: it has a protected table", "it is dropped")));
     all.extend(undeclared);
+    all.extend(super::copies::unproved(&catalog, scope));
     all.extend(super::exports::undelivered(cluster, scope));
     all.extend(super::exports::topics(&catalog, scope));
     all.extend(tables.iter().flat_map(|table| in_storage(table, &catalog)));
