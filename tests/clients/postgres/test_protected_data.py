@@ -163,9 +163,10 @@ def test_a_copy_has_the_masks_and_the_row_policy_of_its_source(stele: Stele, scr
         db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
         for statement in script.format(t=table, u=new_table(db)).split(";"):
             db.execute(statement)
-        assert "@" in str(db.execute(f"table {table}").fetchall()) and f"{table} inherits" in str(notices)
+        assert "@" in str(db.execute(f"table {table}").fetchall())
     assert "@" not in str(user(stele, "analyst").sql(f"select * from {table}"))
     assert ids(user(stele, "eu"), table) == COPIES[script]
+    assert f"{table} inherits" in str(notices)
 
 
 def test_a_statement_that_copies_nothing_changes_no_access(stele: Stele, db: Connection) -> None:
@@ -371,7 +372,6 @@ def test_a_receipt_names_copies_and_late_deletes_store_no_subject(binary: str, t
         db.execute("create materialized view shown as table mails")
         erasure = server.rest.post("/v1/privacy/erasures", {"subjects": [subject]})["id"]
         remains = wait_for("the receipt", lambda: server.rest.get(f"/v1/privacy/erasures/{erasure}").get("remains"), 240)
-        assert [entry["name"] for entry in remains if entry["kind"] in ("copy", "bucket_versions")] == ["public.mails", "public.shown"]
 
         rows = "/v1/tables/public.people/rows"
         server.rest.call("DELETE", f"{rows}?who={subject}")
@@ -380,3 +380,4 @@ def test_a_receipt_names_copies_and_late_deletes_store_no_subject(binary: str, t
         db.execute(f"begin; delete from people where who in ('{subject}', 'eve') and n = 1; delete from whole; commit")
         assert db.execute("select who from people").fetchall() == [("bob",)]
         assert [path for path in tmp_path.rglob("*") if path.is_file() and subject.encode() in path.read_bytes()] == []
+        assert [entry["name"] for entry in remains if entry["kind"] in ("copy", "bucket_versions")] == ["public.mails", "public.shown"]

@@ -40,8 +40,9 @@ def test_another_cluster_applies_the_ledger_and_the_row_policy(old: Stele, tmp_p
         source = [(old.folder / "repository").as_uri(), "--table=crm.users"]
         old.cli("admin", "backup", "create", source[0])
     with up(old.binary, tmp_path, auth=True) as new:
-        assert "row policy of 'crm.users' applies" in new.cli("admin", "restore", *source, "crm.back")
+        output = new.cli("admin", "restore", *source, "crm.back")
         assert new.rest.sql("select id from crm.back order by id") == [["ann"], ["bob"]]
+        assert "row policy of 'crm.users' applies" in output
         with pytest.raises(RestError, match="erased"):
             new.rest.ingest("crm.back", [{"id": "eve"}])
         new.apply(ROLES)
