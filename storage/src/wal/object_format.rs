@@ -7,6 +7,9 @@
 //! ```
 //!
 //! A fence object has only a header.
+//!
+//! A nonce with [`PIPELINED`] in bits 72 to 127 has in bits 64 to 71 the number of earlier objects that were not yet durable. Earlier
+//! releases take it for any other nonce.
 
 use crate::format::LogName;
 use crate::wal::batch::Batch;
@@ -23,6 +26,13 @@ const FORMAT: u16 = 1;
 pub(crate) const MAX_HEADER_BYTES: u64 = 256;
 /// The most replicas that a header names.
 pub(crate) const MAX_REPLICAS: usize = 3;
+/// "STLOPIP" in ASCII.
+const PIPELINED: u128 = 0x53_54_4C_4F_50_49_50;
+
+/// The nonce of an object that is put while `in_flight` earlier ones are not durable.
+pub(crate) fn pipelined_nonce(in_flight: u8) -> u128 {
+    PIPELINED << 72 | u128::from(in_flight) << 64 | common::store::nonce() >> 64
+}
 
 /// What an object of the log's sequence is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,6 +87,16 @@ pub(crate) struct ObjectHeader {
 impl ObjectHeader {
     pub(crate) fn encode(&self) -> Result<Vec<u8>> {
         envelope::encode(MAGIC, FORMAT, self)
+    }
+
+    /// The number below which this object proves the WAL to have been durable.
+    pub(crate) fn durable_below(&self) -> Option<u64> {
+        match self.kind {
+            ObjectKind::Records if self.nonce >> 72 == PIPELINED => self.number.checked_sub(u64::from((self.nonce >> 64) as u8)),
+            // Its writer has one put in flight.
+            ObjectKind::Replicated(_) => Some(self.number),
+            _ => None,
+        }
     }
 
     /// Whether `bytes` mean to be an object of a log.

@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import signal
 from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
@@ -139,6 +140,22 @@ def test_a_damaged_wal_in_the_store_is_given_up_by_name(binary: str, tmp_path: P
         server.kill()
         server.start()
         assert rows(cluster, "select plan, count(*) from raw.users group by 1") == [["kept", 11]]
+
+
+@pytest.mark.long
+def test_tablets_wait_while_the_end_of_a_wal_in_the_store_is_unknown(binary: str, tmp_path: Path) -> None:
+    with small_cluster(binary, tmp_path, "object") as cluster:
+        create_users(cluster)
+        put(cluster, range(10), "kept")
+        server = cluster.roles.servers[0]
+        os.kill(server.pid, signal.SIGSTOP)
+        last = max(tmp_path.glob("**/log/1/1/*"))
+        last.write_bytes(b"XXXX" + last.read_bytes()[4:])
+        server.kill()
+        server.start()
+        wait_for("the seal to be overdue", lambda: cluster.rest.get("/v1/admin/servers")["servers"][0]["waiting_tablets"])
+        cluster.cli("admin", "abandon-wal", "1", "--yes")
+        assert rows(cluster, "select count(*) from raw.users") == [[10]]
 
 
 @pytest.mark.long

@@ -9,7 +9,7 @@ use crate::server::node::Node;
 use crate::state::{ClusterState, WalRef};
 use common::envelope::AsJson;
 use common::ids::ServerId;
-use common::{Error, Result};
+use common::{Error, ErrorKind, Result};
 use protocol::catalog::RecordWrite;
 use protocol::rpc::master::Command;
 use protocol::rpc::master::wal::{SealOrder, SealReport};
@@ -41,9 +41,11 @@ async fn repeat_rounds(node: &Node, wal: &WalRef, fence: u64) -> Result<u64> {
     let (log, mut ordered) = (LogName { server: wal.server, incarnation: wal.incarnation }, None);
     let (term, mut check) = (node.leads_in(), CrossCheck::default());
     loop {
-        let tail = match wal_end(&node.store, log, fence).await? {
-            WalEnd::At(end) => return Ok(end),
-            WalEnd::Unsealed(tail) => tail,
+        let tail = match wal_end(&node.store, log, fence).await {
+            Ok(WalEnd::At(end)) => return Ok(end),
+            Ok(WalEnd::Unsealed(tail)) => Ok(tail),
+            Err(damage) if damage.kind == ErrorKind::Corrupt => Err(damage),
+            Err(e) => return Err(e),
         };
         let (applied, is_overdue) = (node.state(), ordered.get_or_insert_with(Instant::now).elapsed() >= OVERDUE_AFTER);
         let leads = term.is_some() && node.leads_in() == term && !*node.stop.borrow();
@@ -54,7 +56,17 @@ async fn repeat_rounds(node: &Node, wal: &WalRef, fence: u64) -> Result<u64> {
             let command = Command::write_records(vec![RecordWrite::put(wal.unsealed_key(), &false)?.if_version(0)]);
             node.propose(Operation::Command(AsJson(command))).await?;
         }
-        round(node, wal, fence, &tail, is_overdue && may_lose_tail(&applied.state, wal), &mut check).await?;
+        let accepts_loss = is_overdue && may_lose_tail(&applied.state, wal);
+        match tail {
+            Ok(tail) => round(node, wal, fence, &tail, accepts_loss, &mut check).await?,
+            Err(_) if accepts_loss => return Ok(fence),
+            // The last object names the replicas that may have a tail.
+            Err(damage) => {
+                let server = wal.server.0;
+                tracing::warn!(server, error = %damage, "the end of a WAL is damaged: restore that object, or run `stele admin abandon-wal`");
+                sleep(ROUND_TIME).await;
+            }
+        }
     }
 }
 

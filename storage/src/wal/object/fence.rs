@@ -2,6 +2,7 @@
 //!
 //! The writer has several puts in flight, so objects above the first free number may exist. They were never acknowledged and never will be.
 //! The fence position is therefore the first number after the durable prefix that is free or already holds a fence.
+//! A lost object is no such number if a later one proves that it was durable. The fence then goes above it, and replay finds the gap.
 //!
 //! The position is valid only if the preceding number exists. Otherwise a stale listing has pointed to a number that was already trimmed.
 //! The position also must not be inside a batch of deletes in progress (see `trim`).
@@ -9,13 +10,13 @@
 //! The fence object is never deleted, so a writer that resumes late also fails.
 
 use super::MAX_PUTS_IN_FLIGHT;
-use super::put::{Objects, Put};
+use super::put::{MAX_CORRUPT_READS, Objects, Put};
 use super::trim::{BATCH, WINDOW, delete_batch, next_batch};
 use crate::format::{LogName, names};
 use crate::wal::object_format::{ObjectHeader, ObjectKind};
 use crate::wal::segments::numbers;
 use common::store::{HedgedRetry, SharedStore};
-use common::{Error, Result};
+use common::{Error, ErrorKind, Result};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,8 +36,7 @@ const LOSSES_BEFORE_BARRIER: u32 = 8;
 /// A log that is fenced keeps its position, whoever asks again. `nonce` names this caller's fence over retries.
 ///
 /// # Errors
-/// `Unavailable` if the store does not answer: to be repeated with the same nonce. `Corrupt` if an object of the log is
-/// damaged.
+/// `Unavailable` if the store does not answer: to be repeated with the same nonce.
 pub async fn fence_log(store: &SharedStore, log: LogName, nonce: u128) -> Result<u64> {
     let fencer = Fencer { objects: Objects { store: store.clone(), name: log, attempt: HEDGE_DELAY }, nonce };
     for _ in 0..MAX_ATTEMPTS {
@@ -92,7 +92,7 @@ impl Fencer {
         let newest = numbers.last().copied();
         let from = newest.unwrap_or_default().saturating_sub(WINDOW);
         let found = stream::iter(numbers.into_iter().filter(|n| *n >= from))
-            .map(|number| async move { self.repeated(|| self.objects.header(number)).await.map(|header| (number, header)) })
+            .map(|number| async move { self.header(number).await.map(|header| (number, header)) })
             .buffered(WINDOW as usize + 1);
         let found: Vec<_> = found.try_collect().await?;
         let found: BTreeMap<_, _> = found.into_iter().filter_map(|(number, header)| Some((number, header?))).collect();
@@ -108,8 +108,19 @@ impl Fencer {
         Ok(put)
     }
 
+    /// A damaged object counts as the writer's, so that it is below the fence, where its readers fail.
+    async fn header(&self, number: u64) -> Result<Option<ObjectHeader>> {
+        for _ in 0..MAX_CORRUPT_READS {
+            match self.repeated(|| self.objects.header(number)).await {
+                Err(e) if e.kind == ErrorKind::Corrupt => {}
+                read => return read,
+            }
+        }
+        Ok(Some(ObjectHeader { log: self.objects.name, number, nonce: 0, kind: ObjectKind::Records }))
+    }
+
     async fn exists_below(&self, number: u64) -> Result<bool> {
-        Ok(number == 1 || self.repeated(|| self.objects.header(number - 1)).await?.is_some())
+        Ok(number == 1 || self.header(number - 1).await?.is_some())
     }
 
     /// Whether a fence at `number` is at the end of the log, and not at a trimmed number.
@@ -120,7 +131,7 @@ impl Fencer {
 
     /// Whether the writer got further than it can while `number` is not durable.
     async fn has_records_beyond(&self, number: u64) -> Result<bool> {
-        let header = self.repeated(|| self.objects.header(number + BATCH)).await?;
+        let header = self.header(number + BATCH).await?;
         Ok(header.is_some_and(|header| header.kind.is_from_writer()))
     }
 
@@ -150,6 +161,7 @@ fn place(newest: &BTreeMap<u64, ObjectHeader>) -> FencePosition {
             None => return FencePosition::Fenced(first),
         }
     }
+    first = newest.values().filter_map(ObjectHeader::durable_below).fold(first, u64::max);
     match (first..).find(|n| is_fence(*n) || !newest.contains_key(n)) {
         Some(number) if is_fence(number) => FencePosition::Fenced(number),
         Some(number) => FencePosition::Free(number),

@@ -17,7 +17,7 @@ use std::time::Duration;
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// An object counts as corrupt after this many reads that do not decode.
-const MAX_CORRUPT_READS: u32 = 5;
+pub(super) const MAX_CORRUPT_READS: u32 = 5;
 
 /// How a put ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

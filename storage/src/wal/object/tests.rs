@@ -177,6 +177,28 @@ async fn a_fence_is_found_above_numbers_that_were_trimmed_and_a_stale_one_is_non
 }
 
 #[tokio::test]
+async fn a_lost_or_damaged_object_does_not_end_the_log() {
+    for (number, is_lost) in [(50, true), (99, true), (99, false), (100, false)] {
+        let store: SharedStore = Arc::new(InMemory::new());
+        let (log, _) = log(store.clone(), settings()).await;
+        for n in 2..=100 {
+            assert_eq!(kinds([append(&log, 1, n)]).await, [Ok(n)]);
+        }
+        let path = names::log_object(NAME, number);
+        if is_lost {
+            store.delete(&path).await.unwrap();
+        } else {
+            store.put(&path, "damaged".into()).await.unwrap();
+        }
+        for nonce in [1, 2] {
+            assert_eq!(fence_log(&store, NAME, nonce).await.unwrap(), 101, "object {number}");
+        }
+        let reader = LogReader::objects(store.clone(), NAME, 101).await.unwrap();
+        assert_eq!(reader.require(TabletId(1), 2).is_err(), is_lost);
+    }
+}
+
+#[tokio::test]
 async fn a_live_writer_cannot_outrun_a_fencer() {
     let store: SharedStore = Arc::new(InMemory::new());
     let (log, _) = log(store.clone(), settings()).await;

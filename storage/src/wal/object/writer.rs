@@ -10,7 +10,7 @@ use super::shared::Shared;
 use crate::metrics::{Metrics, WAL_COMMIT_SECONDS};
 use crate::wal::batch::{Batch, Done, EncodedRecords};
 use crate::wal::index::Index;
-use crate::wal::object_format::{ObjectKind, encode_records};
+use crate::wal::object_format::{ObjectKind, encode_records, pipelined_nonce};
 use common::time::SharedClock;
 use common::{Error, Result};
 use futures::StreamExt;
@@ -165,7 +165,7 @@ impl Writer {
 
     fn cut(&mut self) {
         let mut batch = std::mem::take(&mut self.batch);
-        let (number, nonce) = (self.next, common::store::nonce());
+        let (number, nonce) = (self.next, pipelined_nonce(u8::try_from(self.flying.len()).unwrap_or(u8::MAX)));
         self.metrics.log_bytes.add(batch.bytes() as u64);
         let (bytes, index) = match encode_records(self.objects.name, number, nonce, &mut batch) {
             Ok(encoded) => encoded,
