@@ -119,9 +119,14 @@ def test_a_receipt_names_copies_whose_subjects_other_writers_have_changed(stele:
     db.execute(f"create table keyed (who text primary key, email text) with {SUBJECT}; insert into keyed select who, email from people")
     erasure = stele.rest.post("/v1/privacy/erasures", {"subjects": ["zoe"]})["id"]
     remains = wait_for("the receipt", lambda: stele.rest.get(f"/v1/privacy/erasures/{erasure}").get("remains"), 240)
-    assert {entry["name"].removeprefix("public.") for entry in remains if entry["kind"] == "copy"} == missed
+
+    # The receipt also names the dropped tables of earlier tests.
+    def listed(kind: str) -> set[str]:
+        return {entry["name"].removeprefix("public.") for entry in remains if entry["kind"] == kind and entry["name"].startswith("public.")}
+
+    assert listed("copy") == missed
     # No record proves that these were never overwritten. A key cannot be.
-    unproved = {entry["name"].removeprefix("public.") for entry in remains if entry["kind"] == "changed_subjects"}
+    unproved = listed("changed_subjects")
     assert unproved == {"kept_whole", "kept_replaced", "kept_subject"}
     for table in unproved | {"keyed"}:
         assert "z@x" not in str(db.execute(f"table {table}").fetchall()).lower(), table
