@@ -373,11 +373,15 @@ def test_a_receipt_names_copies_and_late_deletes_store_no_subject(binary: str, t
         erasure = server.rest.post("/v1/privacy/erasures", {"subjects": [subject]})["id"]
         remains = wait_for("the receipt", lambda: server.rest.get(f"/v1/privacy/erasures/{erasure}").get("remains"), 240)
 
+        def files_with_subject() -> list[Path]:
+            return [path for path in tmp_path.rglob("*") if path.is_file() and subject.encode() in path.read_bytes()]
+
         rows = "/v1/tables/public.people/rows"
         server.rest.call("DELETE", f"{rows}?who={subject}")
         assert server.rest.post(rows, {"rows": [{"key": {"who": subject, "n": 1}, "delete": "row"}]})["failed"] == 0
         db.execute(f"delete from people where who = '{subject}' and n = 1")
+        assert files_with_subject() == []
         db.execute(f"begin; delete from people where who in ('{subject}', 'eve') and n = 1; delete from whole; commit")
         assert db.execute("select who from people").fetchall() == [("bob",)]
-        assert [path for path in tmp_path.rglob("*") if path.is_file() and subject.encode() in path.read_bytes()] == []
+        assert files_with_subject() == []
         assert [entry["name"] for entry in remains if entry["kind"] in ("copy", "bucket_versions")] == ["public.mails", "public.shown"]
