@@ -8,7 +8,9 @@ from harness.rest import RestError
 from support import servers
 
 PREVIOUS = os.environ.get("STELE_TEST_PREVIOUS_BINARY")
-ORDERS = "insert into orders select n, n % 7, n * 1.25, now() - n * interval '1 minute', 'n' || n from generate_series({}, {}) n"
+ORDERS = "insert into orders select n, n % 700, n * 1.25, now() - n * interval '1 minute', 'n' || n from generate_series({}, {}) n"
+# Smaller tables are rebuilt in every run.
+ROWS = 25_000
 VIEWS = {
     "sums": "select buyer, count(*) as n, sum(-amount * 2 / 3) as part, max(amount) as most from orders group by 1",
     "texts": "select id, lpad(note, 8, '.') as note, json_build_object('a', id)->>'a' as a, round(amount)::int as whole from orders",
@@ -38,15 +40,16 @@ def test_an_upgrade_recomputes_no_table(binary, tmp_path):
     runs = "select run, table_name, path from system.runs order by 1"
     with processes.up(PREVIOUS, tmp_path) as old:
         execute(old, "create table orders (id int primary key, buyer int, amount numeric(10, 2), at timestamp, note text)")
-        execute(old, ORDERS.format(1, 3000), *(f"create materialized view {name} as {query}" for name, query in VIEWS.items()))
+        execute(old, ORDERS.format(1, ROWS), *(f"create materialized view {name} as {query}" for name, query in VIEWS.items()))
         settled(old)
         before = old.rest.sql(runs)
     with processes.up(binary, tmp_path) as new:
         execute(new, *(f"create or replace materialized view {name} as {query}" for name, query in VIEWS.items()))
         settled(new)
-        execute(new, ORDERS.format(3001, 3001), *(f"refresh materialized view {name}" for name in VIEWS))
+        execute(new, ORDERS.format(ROWS + 1, ROWS + 1), *(f"refresh materialized view {name}" for name in VIEWS))
         for name, query in VIEWS.items():
-            assert sorted(new.rest.sql(f"select * from {name}")) == sorted(new.rest.sql(query))
+            stored = f"select * from {name}"
+            assert new.rest.sql(f"({stored} except all {query}) union all ({query} except all {stored})") == []
         paths = {(table, path.partition(":")[0]) for run, table, path in new.rest.sql(runs) if run > before[-1][0]}
         assert paths == {(f"public.{name}", "delta") for name in VIEWS}
 

@@ -24,7 +24,7 @@ pub type Seals = BTreeMap<WalRef, Seal>;
 pub struct Seal {
     /// The order to each replica.
     pub order: SealOrder,
-    /// The final replica set.
+    /// The final replica set. Empty if the object that names it is damaged.
     pub replicas: Vec<ServerId>,
     /// How many of them must be sealed.
     pub quorum: usize,
@@ -109,7 +109,10 @@ fn unsealed(state: &ClusterState, soft_state: &SoftState, wal: &WalRef, seal: &S
         None => format!("server {id} has not answered"),
     };
     let (quorum, all, replicas) = (seal.quorum, seal.replicas.len(), Vec::from_iter(seal.replicas.iter().map(describe)).join(", "));
-    let problem = format!("has left a WAL whose tablets wait for {quorum} of its {all} replicas: {replicas}");
+    let problem = match all {
+        0 => format!("has left a WAL whose end is unknown, because a last object of its incarnation {} is damaged", wal.incarnation),
+        _ => format!("has left a WAL whose tablets wait for {quorum} of its {all} replicas: {replicas}"),
+    };
     Fault { server: Some(wal.server), fails_requests: true, ..FaultKind::WalUnsealed.of(format!("tablet server {}", wal.server), problem) }
 }
 

@@ -11,7 +11,7 @@
 //! A nonce with [`PIPELINED`] in bits 72 to 127 has in bits 64 to 71 the number of earlier objects that were not yet durable. Earlier
 //! releases take it for any other nonce.
 
-use crate::format::LogName;
+use crate::format::{LogName, names};
 use crate::wal::batch::Batch;
 use crate::wal::index::{Index, footer};
 use bytes::Bytes;
@@ -122,8 +122,10 @@ impl ObjectHeader {
     /// `Corrupt`, naming what does not fit.
     pub(crate) fn decode(bytes: &[u8], log: LogName, number: u64) -> Result<Self> {
         let (header, _) = Self::read(bytes)?;
-        let right = (header.log, header.number) == (log, number);
-        if right { Ok(header) } else { Err(Error::corrupt(format!("log object: it says {header:?}"))) }
+        if (header.log, header.number) == (log, number) {
+            return Ok(header);
+        }
+        Err(Error::corrupt(format!("it is a copy of '{}'", names::log_object(header.log, header.number))))
     }
 }
 

@@ -180,12 +180,14 @@ impl LogReader {
     /// # Errors
     /// `Corrupt`.
     pub(crate) fn require(&self, tablet: TabletId, from: u64) -> Result<()> {
-        let (first, end, LogName { server, incarnation }) = (self.oldest().unwrap_or(u64::MAX), self.end(), self.name);
-        if (first..=end).contains(&from) {
-            return Ok(());
-        }
-        let need = format!("log of server {server} incarnation {incarnation}: tablet {tablet} needs segment {from}");
-        Err(Error::corrupt(format!("{need}, but only segments {first}..{end} exist")))
+        let missing = match self.oldest() {
+            Some(first) if from < first => first - 1,
+            Some(_) if from <= self.end() => return Ok(()),
+            Some(_) => self.end(),
+            None => from,
+        };
+        let path = names::log_object(self.name, missing);
+        Err(Error::corrupt(format!("log segment '{path}' is missing, and tablet {tablet} needs the segments from {from} on")))
     }
 
     /// The records of one tablet and epoch. Errors in the stream: `Corrupt`, naming segment and offset, `Unavailable`.
@@ -266,7 +268,11 @@ impl LogReader {
         fail::fail_point!("log-read-index", |_| Err(Error::unavailable("failpoint: log-read-index")));
         let path = names::log_object(self.name, number);
         let options = GetOptions { range: Some(GetRange::Suffix(TAIL_BYTES)), ..GetOptions::default() };
-        let got = self.store.get_opts(&path, options).await.map_err(|e| missing(&path, &e))?;
+        let got = match self.store.get_opts(&path, options).await {
+            Ok(got) => got,
+            Err(e @ object_store::Error::NotFound { .. }) => return Err(missing(&path, &e)),
+            Err(e) => return Err(range_failed(&self.store, &path, &e).await),
+        };
         let (size, start, length) = (got.meta.size, got.range.start, got.range.end - got.range.start);
         let tail = got.bytes().await.map_err(|e| failed("read", &path, &e))?;
         if tail.len() as u64 != length || start + length != size {
@@ -346,6 +352,11 @@ fn decode_run(bytes: &[u8], part: Part) -> Result<Vec<LogRecord>, (usize, String
         at += length;
     }
     Ok(records)
+}
+
+/// The error of a ranged read. Stores refuse every range of an empty object, which is damage and no outage.
+pub(super) async fn range_failed(store: &SharedStore, path: &Path, e: &object_store::Error) -> Error {
+    if store.head(path).await.is_ok_and(|meta| meta.size == 0) { damaged(path, 0, "it is empty") } else { failed("read", path, e) }
 }
 
 fn missing(path: &Path, e: &object_store::Error) -> Error {

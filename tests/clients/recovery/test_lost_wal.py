@@ -108,7 +108,7 @@ def test_damage_at_the_end_of_a_wal_on_disk_is_no_torn_write(binary: str, tmp_pa
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("damage", ["flipped", "missing"])
+@pytest.mark.parametrize("damage", ["flipped", "empty", "missing"])
 def test_a_damaged_wal_in_the_store_is_given_up_by_name(binary: str, tmp_path: Path, damage: str) -> None:
     with small_cluster(binary, tmp_path, "object") as cluster:
         cluster.apply(PROJECT)
@@ -123,6 +123,8 @@ def test_a_damaged_wal_in_the_store_is_given_up_by_name(binary: str, tmp_path: P
         segment = min(path for path in tmp_path.glob("**/log/1/*/*") if b"only-in-the-wal" in path.read_bytes())
         if damage == "missing":
             segment.unlink()
+        elif damage == "empty":
+            segment.write_bytes(b"")
         else:
             segment.write_bytes(segment.read_bytes().replace(b"only-in-the-wal", b"only-in-the-wam", 1))
         server.start()
@@ -130,7 +132,7 @@ def test_a_damaged_wal_in_the_store_is_given_up_by_name(binary: str, tmp_path: P
 
         listed = {tablet["table"]: tablet for tablet in json.loads(cluster.cli("admin", "abandon-wal", "1", "--dry-run", "--json"))["tablets"]}
         assert listed[USERS]["may_lose_writes"] and listed[USERS]["flushed_until"]
-        assert damage == "missing" or "app.plans" not in listed
+        assert damage != "flipped" or "app.plans" not in listed
         assert cluster.rest.tablets(USERS)[0]["state"] != "open"
         cluster.cli("admin", "abandon-wal", "1", "--yes")
         assert rows(cluster, "select plan, count(*) from raw.users group by 1") == [["kept", 10]]
@@ -154,6 +156,7 @@ def test_tablets_wait_while_the_end_of_a_wal_in_the_store_is_unknown(binary: str
         server.kill()
         server.start()
         wait_for("the seal to be overdue", lambda: cluster.rest.get("/v1/admin/servers")["servers"][0]["waiting_tablets"])
+        wait_for("the fault", lambda: "WAL whose end is unknown" in str(cluster.rest.get("/v1/admin/overview")))
         cluster.cli("admin", "abandon-wal", "1", "--yes")
         assert rows(cluster, "select count(*) from raw.users") == [[10]]
 

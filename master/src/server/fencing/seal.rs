@@ -62,8 +62,11 @@ async fn repeat_rounds(node: &Node, wal: &WalRef, fence: u64) -> Result<u64> {
             Err(_) if accepts_loss => return Ok(fence),
             // The last object names the replicas that may have a tail.
             Err(damage) => {
-                let server = wal.server.0;
-                tracing::warn!(server, error = %damage, "the end of a WAL is damaged: restore that object, or run `stele admin abandon-wal`");
+                let order = SealOrder { wal: (wal.server, wal.incarnation), fence, needed_entries: None };
+                let seal = Seal { order, replicas: Vec::new(), quorum: 0 };
+                if node.fencing.seals.send_if_modified(|seals| seals.insert(*wal, seal.clone()).as_ref() != Some(&seal)) {
+                    tracing::warn!(server = wal.server.0, error = %damage, "the end of a WAL is damaged");
+                }
                 sleep(ROUND_TIME).await;
             }
         }

@@ -6,6 +6,7 @@
 
 use crate::format::{LogName, names};
 use crate::wal::object_format::{MAX_HEADER_BYTES, ObjectHeader};
+use crate::wal::reader::range_failed;
 use bytes::Bytes;
 use common::store::{HedgedRetry, SharedStore, failed};
 use common::{Error, ErrorKind, Result};
@@ -90,7 +91,10 @@ impl Objects {
                 Err(e) => Err(e),
             }
         };
-        let bytes = get.await.map_err(|e| failed("read", &path, &e))?;
+        let bytes = match get.await {
+            Ok(bytes) => bytes,
+            Err(e) => return Err(range_failed(&self.store, &path, &e).await),
+        };
         let decoded = bytes.map(|bytes| ObjectHeader::decode(&bytes, self.name, number)).transpose();
         decoded.map_err(|e| e.context(format!("log object '{path}' at offset 0")))
     }

@@ -178,23 +178,27 @@ async fn a_fence_is_found_above_numbers_that_were_trimmed_and_a_stale_one_is_non
 
 #[tokio::test]
 async fn a_lost_or_damaged_object_does_not_end_the_log() {
-    for (number, is_lost) in [(50, true), (99, true), (99, false), (100, false)] {
+    for (number, content) in [(50, None), (99, None), (99, Some("damaged")), (99, Some("")), (100, Some("damaged")), (100, Some(""))] {
         let store: SharedStore = Arc::new(InMemory::new());
         let (log, _) = log(store.clone(), settings()).await;
         for n in 2..=100 {
             assert_eq!(kinds([append(&log, 1, n)]).await, [Ok(n)]);
         }
         let path = names::log_object(NAME, number);
-        if is_lost {
-            store.delete(&path).await.unwrap();
-        } else {
-            store.put(&path, "damaged".into()).await.unwrap();
+        match content {
+            Some(content) => drop(store.put(&path, content.into()).await.unwrap()),
+            None => store.delete(&path).await.unwrap(),
         }
         for nonce in [1, 2] {
             assert_eq!(fence_log(&store, NAME, nonce).await.unwrap(), 101, "object {number}");
         }
-        let reader = LogReader::objects(store.clone(), NAME, 101).await.unwrap();
-        assert_eq!(reader.require(TabletId(1), 2).is_err(), is_lost);
+        let replay = async {
+            let reader = Arc::new(LogReader::objects(store.clone(), NAME, 101).await?);
+            reader.require(TabletId(1), 2)?;
+            reader.records((TabletId(1), Epoch(1))).try_collect::<Vec<_>>().await
+        };
+        let error = replay.await.unwrap_err();
+        assert!(error.kind == ErrorKind::Corrupt && error.message.contains(path.as_ref()), "{error}");
     }
 }
 

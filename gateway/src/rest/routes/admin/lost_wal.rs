@@ -8,7 +8,7 @@ use common::Error;
 use common::ids::ServerId;
 use common::schema::{Table, TableKind};
 use common::time::Micros;
-use protocol::catalog::Catalog;
+use protocol::catalog::{Catalog, erasure};
 use protocol::connectors::captured::Owner;
 use protocol::rpc::master::{Command, LostWrites, Reply};
 use serde::{Deserialize, Serialize};
@@ -70,12 +70,15 @@ fn describe(catalog: &Catalog, table: &Table, lost: &LostWrites) -> LostWalTable
     let flushed_until = lost.lost_after.filter(|at| *at != Micros::MIN).map(|at| at.to_rfc3339());
     let writes = flushed_until.as_ref().map_or_else(|| "all its writes".to_owned(), |at| format!("writes after {at}"));
     let writes = if lost.tail_only { "writes that had not reached the object store".to_owned() } else { writes };
-    let effect = match (table.kind, Owner::of(catalog, &table.name)) {
+    let mut effect = match (table.kind, Owner::of(catalog, &table.name)) {
         _ if lost.lost_after.is_none() => "nothing is lost".to_owned(),
         (TableKind::Derived, _) => format!("it is recomputed; scd2 history, frozen windows and results of expired rows may lose {writes}"),
         (_, Some(owner)) => format!("{writes} may be lost; source '{}' copies the table again", owner.source),
         _ => format!("{writes} may be lost"),
     };
+    if let Some(id) = erasure::unpurged(catalog, table.id).filter(|_| lost.lost_after.is_some()) {
+        effect = format!("{effect}; rows of erasure {id} can be read until it has deleted them again");
+    }
     let table = table.dropped.as_ref().map_or_else(|| table.name.clone(), |dropped| format!("{} (dropped)", dropped.name));
     LostWalTablet { tablet: lost.tablet.0, table, may_lose_writes: lost.lost_after.is_some(), flushed_until, effect }
 }

@@ -70,7 +70,7 @@ fn partial_failure(fault: &Fault) -> Attention {
         FaultKind::WrongClock => "Synchronize the clock of its machine, for example with NTP.",
         FaultKind::WalDegraded => "Run at least three tablet servers with `log: replicated`, and check their disks and links.",
         FaultKind::WalUnsealed => {
-            "Start these servers on their volumes. If those are lost, accept the loss with `stele admin abandon-wal`."
+            "Start the servers on their volumes, or put the object back. If those are lost, accept the loss with `stele admin abandon-wal`."
         }
         FaultKind::SharedZone => "Run masters and tablet servers in three zones, and set `zone` on each.",
     };

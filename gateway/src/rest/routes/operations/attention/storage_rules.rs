@@ -52,7 +52,8 @@ fn damaged_tables(facts: &Facts, found: &mut Vec<Attention>) {
         };
         let remedy = match table.kind {
             TableKind::Derived => format!("recompute the table with `stele derived verify {name} --repair`"),
-            _ => "restore the table with `stele admin restore`".to_owned(),
+            TableKind::System => "restore the cluster with `stele master restore --from`".to_owned(),
+            TableKind::Raw => "restore the table with `stele admin restore`".to_owned(),
         };
         let advice =
             format!("Put the object back from a copy of the store, or {remedy}. Check all objects with `stele admin scrub {name}`.");
