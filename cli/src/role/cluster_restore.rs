@@ -96,7 +96,12 @@ fn report(restored: &ClusterRestore) -> Vec<String> {
     }
     name("paused until `stele source resume` or `stele export resume`".into(), &notes.paused_connectors);
     lines.extend(point.map(|point| format!("definitions and derived tables are as of {point}, and continue from there")));
-    lines.push(format!("complete up to {}: it has every write that was acknowledged before", complete_until.to_rfc3339()));
+    let until = complete_until.to_rfc3339();
+    lines.push(if notes.omitted_tables.is_empty() && notes.dropped_environments.is_empty() {
+        format!("complete up to {until}: it has every write that was acknowledged before")
+    } else {
+        format!("only the restored tables are complete up to {until}: they have every write that was acknowledged before")
+    });
     lines.extend(notes.is_erasing.then(|| "clients wait until the rows of erased subjects are deleted".to_owned()));
     lines.push("webhooks and schedules are paused until `stele admin resume`".into());
     lines

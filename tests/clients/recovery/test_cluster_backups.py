@@ -5,6 +5,7 @@ import random
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import datetime
 from pathlib import Path
 
 import pytest
@@ -276,10 +277,43 @@ def test_a_purged_table_costs_no_other_its_restore_points(binary: str, tmp_path:
             old.rest.post("/v1/sql", {"sql": statement, "write": True})
         back_up(old, repository)
         assert "lacks" in refused(old, "admin", "restore", repository, "raw.then", "--table=raw.other", "--at", time)
-    assert "raw.other, raw.copied" in run(*restore_command(binary, tmp_path / "new", repository, "--at", time))
+    report = run(*restore_command(binary, tmp_path / "new", repository, "--at", time))
+    assert "raw.other, raw.copied" in report and "only the restored tables are complete" in report
     with servers.up(binary, tmp_path / "new") as new:
         assert rows(new, PLANS) == [["right", 5]]
         create_other(new)
+
+
+@pytest.mark.long
+def test_a_damaged_table_leaves_a_gap_after_its_replacement(binary: str, tmp_path: Path, repository: str) -> None:
+    with original(binary, tmp_path) as old:
+        old.rest.post("/v1/tables", USERS_WITH_HISTORY)
+        old.rest.post("/v1/sql", {"sql": "create table raw.other (id int primary key)", "write": True})
+        back_up(old, repository)
+        old.rest.ingest("raw.other", [{"id": 1}])
+        old.cli("admin", "flush", "raw.other")
+        time = backups.now()
+        stored_sstables(old, "raw.other")[0].unlink()
+        old.cli("admin", "restore", repository, "raw.other", "--table=raw.other", "--replace")
+        back_up(old, repository)
+        listed = [[datetime.fromisoformat(times[end]) for end in ("from", "to")] for times in status(old)["restorable"]]
+        assert not any(first <= datetime.fromisoformat(time) <= last for first, last in listed)
+    assert "--partial" in refusal(*restore_command(binary, tmp_path / "refused", repository, "--at", time))
+    report = run(*restore_command(binary, tmp_path / "partial", repository, "--at", time, "--partial"))
+    assert "raw.other" in report and "only the restored tables are complete" in report
+    assert "undo_dropped" not in run(*restore_command(binary, tmp_path / "newest", repository))
+
+
+def test_a_table_from_a_repository_continues_its_sequence(binary: str, tmp_path: Path, repository: str) -> None:
+    with original(binary, tmp_path) as old:
+        old.cli("sql", "--write", "create table raw.s (id serial primary key, x text)")
+        old.cli("sql", "--write", "insert into raw.s (x) values ('a'), ('b'), ('c')")
+        old.cli("sql", "--write", "delete from raw.s where id = 3")
+        back_up(old, repository)
+        old.cli("sql", "--write", "drop table raw.s purge")
+        old.cli("admin", "restore", repository, "raw.s", "--table=raw.s")
+        old.cli("sql", "--write", "insert into raw.s (x) values ('new')")
+        assert rows(old, "select x from raw.s where id > 3") == [["new"]]
 
 
 @pytest.mark.long

@@ -84,7 +84,8 @@ impl Choice {
         {
             passed_over = summaries.split_off(last + 1).pop();
         }
-        let id = match (backup_for(&summaries, target), target) {
+        let archived = if matches!(target, RestoreTarget::Time(_)) { repository.archived_times(&summaries).await? } else { Vec::new() };
+        let id = match (backup_for(&summaries, &archived, target), target) {
             (Err(e), RestoreTarget::Time(time)) => match partial_backup_for(&repository, &summaries, *time).await? {
                 Some(_) if needed == Needed::All => {
                     Err(Error::not_found(format!("{}; --partial restores some tables to that time", e.message)))
@@ -219,8 +220,8 @@ async fn replay(repository: &Repository, name: &CutName, cut: &StoredCut, needed
     Ok(tables)
 }
 
-/// `summaries` are oldest first.
-fn backup_for<'a>(summaries: &'a [BackupSummary], target: &RestoreTarget) -> Result<&'a BackupSummary> {
+/// `summaries` are oldest first. The error for a time also names the `archived` times.
+fn backup_for<'a>(summaries: &'a [BackupSummary], archived: &[RestorableTimes], target: &RestoreTarget) -> Result<&'a BackupSummary> {
     let newest = summaries.last().ok_or_else(|| Error::not_found("it has no finished backup"))?;
     match target {
         // The summary of an unreadable document has no time, but its id begins with one.
@@ -232,7 +233,7 @@ fn backup_for<'a>(summaries: &'a [BackupSummary], target: &RestoreTarget) -> Res
         RestoreTarget::Time(time) => {
             let whole = summaries.iter().find(|backup| backup.taken_at == *time);
             let found = whole.or_else(|| summaries.iter().find(|backup| backup.points.iter().any(|times| times.contains(*time))));
-            found.or_else(|| summaries.iter().find(|backup| backup.begun_at == *time)).ok_or_else(|| outside(summaries, *time))
+            found.or_else(|| summaries.iter().find(|backup| backup.begun_at == *time)).ok_or_else(|| outside(summaries, archived, *time))
         }
     }
 }
@@ -244,9 +245,9 @@ async fn partial_backup_for(repository: &Repository, summaries: &[BackupSummary]
     Ok(list.partial_times.iter().any(|times| times.contains(time)).then(|| next.id.clone()))
 }
 
-fn outside(summaries: &[BackupSummary], time: Micros) -> Error {
+fn outside(summaries: &[BackupSummary], archived: &[RestorableTimes], time: Micros) -> Error {
     let readable = summaries.iter().filter(|backup| backup.damage.is_none());
-    let ranges = RestorableTimes::merged(readable.flat_map(|backup| backup.restorable()));
+    let ranges = RestorableTimes::merged(readable.flat_map(|backup| backup.restorable()).chain(archived.iter().copied()));
     let first = ranges.partition_point(|range| range.to < time).saturating_sub(NAMED_RANGES);
     let nearest: Vec<String> = ranges.iter().skip(first).take(2 * NAMED_RANGES).map(ToString::to_string).collect();
     Error::not_found(format!("no backup can restore {}; the nearest restorable times are {}", time.to_rfc3339(), nearest.join(", ")))
@@ -265,10 +266,17 @@ mod tests {
             ..BackupSummary::default()
         };
         let all = [backup("a", 12, &[]), backup("b", 52, &[(10, 19), (30, 49)])];
-        let chosen = |time| backup_for(&all, &RestoreTarget::Time(Micros(time))).ok().map(|backup| backup.id.as_str());
+        let chosen = |time| backup_for(&all, &[], &RestoreTarget::Time(Micros(time))).ok().map(|backup| backup.id.as_str());
         assert_eq!([9, 11, 12, 20, 49, 51, 52, 53].map(chosen), [None, Some("b"), Some("a"), None, Some("b"), None, Some("b"), None]);
         let unreadable = BackupSummary { damage: Some("checksum mismatch".into()), ..backup("c", 0, &[]) };
         let with_damage = [unreadable, all[0].clone(), all[1].clone()];
-        assert_eq!(backup_for(&with_damage, &RestoreTarget::Newest).unwrap().id, "c", "an older backup is not chosen silently");
+        assert_eq!(backup_for(&with_damage, &[], &RestoreTarget::Newest).unwrap().id, "c", "an older backup is not chosen silently");
+    }
+
+    #[test]
+    fn the_nearest_times_include_the_archive() {
+        let archived = RestorableTimes { from: Micros(5_000_000), to: Micros(9_000_000) };
+        let error = backup_for(&[BackupSummary::default()], &[archived], &RestoreTarget::Time(Micros(60_000_000))).unwrap_err();
+        assert!(error.message.ends_with(&archived.to_string()), "{}", error.message);
     }
 }

@@ -148,7 +148,7 @@ async fn make_plan(choice: &Choice, is_partial: bool, now: Micros) -> Result<(Pl
     for table in choice.state.tables.values().filter(|table| table.index.is_none()) {
         match choice.table(table).await? {
             Some(chosen) => drop(tables.insert(table.id, chosen)),
-            None if !is_partial && choice.state.is_in_production(table.id) && choice.cut.is_in_production(table.id) => {
+            None if !is_partial && choice.state.is_in_production(table.id) && choice.cut.is_needed_for_restore(table.id) => {
                 let (id, name, at) = (&choice.summary.id, &table.name, choice.at);
                 return Err(Error::not_found(format!("backup {id} lacks table '{name}' as of {at}: --partial restores the other tables")));
             }

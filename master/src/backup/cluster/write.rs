@@ -234,12 +234,12 @@ impl Retained {
         Self(cut.tables.iter().map(entry).collect())
     }
 
-    /// A table that was dropped since the point does not count.
+    /// A table that was purged since the point does not count.
     fn has(&self, versions: &Versions, state: &ClusterState) -> bool {
         let has = |id: &TableId, wanted: &TableVersion| {
             let is_readable = |manifest: &Manifest| capture::at_version(manifest, &wanted.version).is_ok();
             self.0.get(id).is_some_and(|(history, manifests)| *history == wanted.history && manifests.iter().all(is_readable))
         };
-        versions.0.iter().all(|(id, wanted)| !wanted.is_required || has(id, wanted) || !state.is_in_production(*id))
+        versions.0.iter().all(|(id, wanted)| !wanted.is_required || has(id, wanted) || !state.is_needed_for_restore(*id))
     }
 }

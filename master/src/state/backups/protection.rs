@@ -6,7 +6,7 @@ use super::Ledger;
 use super::imports::import_erasures;
 use crate::state::ClusterState;
 use crate::state::tables::lineage::declared_tags;
-use crate::state::tables::{dropped_origins, renames, subjects};
+use crate::state::tables::{dropped_origins, renames, sequences, subjects};
 use common::ids::TableId;
 use common::schema::{SubjectSpec, Table, TableKind};
 use common::time::Micros;
@@ -198,13 +198,20 @@ impl<'a> TableRestore<'a> {
         Ok(self)
     }
 
-    /// Applies the newest ledger of a repository, and the policy of the backed-up state `origin`.
+    /// Applies the newest ledger of a repository, and the policy and the sequences of the backed-up state `origin`.
     ///
     /// # Errors
     /// `Internal` if a record does not decode.
     pub fn of_repository(mut self, table: &mut Table, ledger: &Ledger, origin: &ClusterState, begun_at: Micros) -> Result<Self> {
         let has_lineage = |state: &ClusterState| state.records.contains_key(LINEAGE_ENABLED);
         table.former_inputs.is_incomplete |= has_lineage(self.state) && !has_lineage(origin);
+        let staged = sequences::staged(origin, table.id)?;
+        // Lineage is on once all masters read log format 7.
+        if has_lineage(self.state) {
+            self.writes.extend(staged);
+        } else if !staged.is_empty() {
+            self.notes.push("until all masters are upgraded, serial columns continue after their highest restored values".into());
+        }
         if ledger.cluster != self.cluster {
             let protection = Protection::of(&ledger.cluster, origin, table)?;
             self.install(table, &protection)?;

@@ -30,7 +30,7 @@ const INTERRUPTED: &str = "the cluster was restored from a backup";
 /// What an operator must know of a restored state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestoreNotes {
-    /// The environments that were dropped, because the backup lacks some of their tables.
+    /// The environments that were dropped, because the backup lacks some of their tables. Those that hide a dropped table are not named.
     pub dropped_environments: Vec<String>,
     /// The tables of production that the backup lacks, and those that are derived from them.
     pub omitted_tables: Vec<String>,
@@ -180,13 +180,15 @@ fn drop_environments(state: &mut ClusterState, missing: &BTreeSet<TableId>, at: 
     let names = missing.iter().filter_map(|id| state.tables.get(id)).map(|table| environment::of(&table.name).to_owned());
     let dropped: BTreeSet<String> = names.collect();
     let members: Vec<_> = state.tables.values().filter(|table| dropped.contains(environment::of(&table.name))).map(|t| t.id).collect();
+    let hidden = state.tables.values().filter(|table| table.dropped.is_some());
+    let hidden: BTreeSet<String> = hidden.map(|table| environment::of(&table.name).to_owned()).collect();
     state.protected.retain(|table| !members.contains(table));
     for name in &dropped {
         // An environment without definitions and seeds has only the tables that are removed next.
         let _ = environments::drop(state, name, at);
     }
     members.into_iter().for_each(|table| ddl::remove(state, table, at));
-    dropped.into_iter().collect()
+    dropped.difference(&hidden).cloned().collect()
 }
 
 fn forget_servers(state: &mut ClusterState) {

@@ -77,6 +77,13 @@ impl ClusterState {
         self.tables.get(&table).is_some_and(|table| environment::of(&table.name).is_empty())
     }
 
+    /// Whether a restore of the whole cluster to an earlier time needs a table that was in production then.
+    /// A dropped or replaced table counts until it is purged.
+    #[must_use]
+    pub fn is_needed_for_restore(&self, table: TableId) -> bool {
+        self.is_in_production(table) || self.tables.get(&table).is_some_and(|table| table.dropped.is_some())
+    }
+
     /// A number that changes whenever a table is rewound.
     #[must_use]
     pub fn history_of(&self, table: TableId) -> u64 {

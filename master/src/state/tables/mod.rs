@@ -5,6 +5,7 @@
 //! - `system` maintains the system tables.
 //! - `snapshots` records table snapshots and their schedules.
 //! - `table_procedures` runs snapshots, clones, backups and restores.
+//! - `sequences` passes the sequences in a repository to a restored table.
 //! - `managed_backups` keeps the backups of the Bigtable API, which refer to snapshots.
 //! - `quarantine` withholds restored and cloned tables until the erasure ledger is applied.
 //! - `subjects` passes a new subject to a table's copies, and has the erasure ledger applied to their rows.
@@ -36,6 +37,7 @@ pub(super) mod renames;
 pub(super) mod retention;
 mod rollup_copies;
 pub(super) mod rollups;
+pub(super) mod sequences;
 pub(super) mod snapshots;
 pub(super) mod subjects;
 pub(super) mod system;

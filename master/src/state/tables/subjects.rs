@@ -5,10 +5,10 @@
 
 use super::{dropped_origins, lineage, readers, renames};
 use crate::state::{ClusterState, differences, records};
-use common::Result;
 use common::ids::TableId;
 use common::schema::{CopySource, SubjectSpec, Table, TableKind, TableSpec};
 use common::time::Micros;
+use common::{Error, Result};
 use protocol::catalog::RecordWrite;
 use protocol::catalog::erasure::{LINEAGE_ENABLED, UNCHECKED};
 use protocol::environment::{self, undo::ENABLED};
@@ -171,4 +171,16 @@ pub(crate) fn lost_column(state: &ClusterState, table: &Table) -> Option<String>
     };
     let lost = copy.origins.iter().find_map(declared).filter(|_| of_origin(state, &copy, true).is_none())?;
     Some(format!("the copy lacks the subject column '{}', so it may have rows of erased subjects until you declare one", lost.column))
+}
+
+/// A restored table takes the subject of its namesake in this cluster. Imported erasures need the column that they had.
+pub(super) fn check_subject_column(state: &ClusterState, copy: &Table) -> Result<()> {
+    match of_origin(state, copy, true).zip(copy.spec.subject.as_ref()) {
+        Some((here, there)) if here.column != there.column => Err(Error::refused(format!(
+            "the table's subject is '{}' in the backup, but '{}' in this cluster, so the backup's erasures cannot be applied: \
+             restore it into another cluster, and copy the rows from there",
+            there.column, here.column
+        ))),
+        _ => Ok(()),
+    }
 }

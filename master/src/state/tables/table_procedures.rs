@@ -10,7 +10,7 @@
 //! the entry that ends the procedure.
 
 use super::snapshots::{self, WHY_SCHEDULE};
-use super::{dropped_origins, environment_clones, renames, rollups, subjects};
+use super::{dropped_origins, environment_clones, renames, rollups, sequences, subjects};
 use crate::state::model::names::check_dataset;
 use crate::state::tablets::tablet_gc;
 use crate::state::{ClusterState, PlannedTablet, TableOperation, TableProcedure, TableStep, Tablet};
@@ -160,6 +160,7 @@ pub(crate) fn restore_table(
     at: Micros,
 ) -> Result<ProcedureId> {
     let contents = contents.ok_or_else(|| Error::internal("the restore command lacks the backup contents that the leader reads"))?;
+    let staged = sequences::take_staged(state);
     let same = |p: &TableProcedure| matches!(&p.what, TableOperation::Restore { backup, table, .. } if *backup == contents.backup && table.name == name);
     if let Some(id) = under_way(state, same) {
         return Ok(id);
@@ -173,8 +174,9 @@ pub(crate) fn restore_table(
         None => check_copy(state, &table)?,
     }
     if (contents.selection.is_some() || state.records.contains_key(LINEAGE_ENABLED)) && !table.imported_erasures.is_empty() {
-        check_subject_column(state, &table)?;
+        subjects::check_subject_column(state, &table)?;
     }
+    sequences::install(state, staged, table.id);
     let version = rollups::copy_version(contents.parts.iter().map(|part| part.seq)).filter(|_| table.kind == TableKind::Derived);
     let parts = contents.parts.iter();
     let makes = parts.map(|p| PlannedTablet { tablet: state.ids.tablet(), range: p.range.clone(), from: p.tablet }).collect();
@@ -184,18 +186,6 @@ pub(crate) fn restore_table(
     insert(state, id, what, OPERATOR, TableStep::Copying, at);
     warn(state, id, contents.warning.clone());
     Ok(id)
-}
-
-/// A restored table takes the subject of its namesake in this cluster. Imported erasures need the column that they had.
-fn check_subject_column(state: &ClusterState, copy: &Table) -> Result<()> {
-    match subjects::of_origin(state, copy, true).zip(copy.spec.subject.as_ref()) {
-        Some((here, there)) if here.column != there.column => Err(Error::refused(format!(
-            "the table's subject is '{}' in the backup, but '{}' in this cluster, so the backup's erasures cannot be applied: \
-             restore it into another cluster, and copy the rows from there",
-            there.column, here.column
-        ))),
-        _ => Ok(()),
-    }
 }
 
 /// A derived table comes back with its definition, so it keeps its name and needs its inputs.
@@ -412,6 +402,9 @@ pub(crate) fn fail(state: &mut ClusterState, id: ProcedureId, error: &str, at: M
     p.makes().iter().for_each(|part| tablet_gc::add_uncommitted(state, part.tablet));
     if let Some(table) = p.new_table().filter(|_| p.begins().is_some()) {
         environment_clones::given_up(state, table.id);
+    }
+    if let TableOperation::Restore { table, .. } = &p.what {
+        sequences::remove(state, table.id);
     }
     end(state, id, Some(error.to_owned()), at);
 }
