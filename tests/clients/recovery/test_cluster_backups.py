@@ -310,10 +310,12 @@ def test_a_table_from_a_repository_continues_its_sequence(binary: str, tmp_path:
         old.cli("sql", "--write", "insert into raw.s (x) values ('a'), ('b'), ('c')")
         old.cli("sql", "--write", "delete from raw.s where id = 3")
         back_up(old, repository)
+        old.cli("admin", "backup", "raw.s", (tmp_path / "table").as_uri())
         old.cli("sql", "--write", "drop table raw.s purge")
         old.cli("admin", "restore", repository, "raw.s", "--table=raw.s")
         old.cli("sql", "--write", "insert into raw.s (x) values ('new')")
         assert rows(old, "select x from raw.s where id > 3") == [["new"]]
+        assert "a table backup has no sequences" in old.cli("admin", "restore", (tmp_path / "table").as_uri(), "raw.copy", "--json")
 
 
 @pytest.mark.long

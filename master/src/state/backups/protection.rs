@@ -8,7 +8,7 @@ use crate::state::ClusterState;
 use crate::state::tables::lineage::declared_tags;
 use crate::state::tables::{dropped_origins, renames, sequences, subjects};
 use common::ids::TableId;
-use common::schema::{SubjectSpec, Table, TableKind};
+use common::schema::{Generated, SubjectSpec, Table, TableKind};
 use common::time::Micros;
 use common::{Error, Result};
 use protocol::catalog::erasure::{IMPORTED_KEYS, LEDGER, LINEAGE_ENABLED, imported_entries};
@@ -179,6 +179,9 @@ impl<'a> TableRestore<'a> {
             self.notes.push("the backup is of a release that stored no row policy: give the table one if it needs it".into());
         } else {
             self.follow(table, begun_at);
+        }
+        if table.spec.constraints.values().any(|rule| rule.generated == Some(Generated::Serial)) {
+            self.notes.push("a table backup has no sequences, so the ids of deleted rows can repeat: move them on with setval".into());
         }
         let has_foreign_subjects = is_foreign && table.spec.subject.is_some();
         let Some((protection, records)) = protection.and_then(|protection| Some((protection, protection.ledger.as_ref()?))) else {
