@@ -306,16 +306,16 @@ def test_a_damaged_table_leaves_a_gap_after_its_replacement(binary: str, tmp_pat
 
 def test_a_table_from_a_repository_continues_its_sequence(binary: str, tmp_path: Path, repository: str) -> None:
     with original(binary, tmp_path) as old:
-        old.cli("sql", "--write", "create table raw.s (id serial primary key, x text)")
-        old.cli("sql", "--write", "insert into raw.s (x) values ('a'), ('b'), ('c')")
-        old.cli("sql", "--write", "delete from raw.s where id = 3")
+        old.cli("sql", "--write", "create table public.s (id serial primary key, x text)")
+        old.cli("sql", "--write", "insert into public.s (x) values ('a'), ('b'), ('c')")
+        old.cli("sql", "--write", "delete from public.s where id = 3")
         back_up(old, repository)
-        old.cli("admin", "backup", "raw.s", (tmp_path / "table").as_uri())
-        old.cli("sql", "--write", "drop table raw.s purge")
-        old.cli("admin", "restore", repository, "raw.s", "--table=raw.s")
-        old.cli("sql", "--write", "insert into raw.s (x) values ('new')")
-        assert rows(old, "select x from raw.s where id > 3") == [["new"]]
-        assert "a table backup has no sequences" in old.cli("admin", "restore", (tmp_path / "table").as_uri(), "raw.copy", "--json")
+        old.cli("admin", "backup", "public.s", (tmp_path / "table").as_uri())
+        old.cli("sql", "--write", "drop table public.s purge")
+        old.cli("admin", "restore", repository, "public.s", "--table=public.s")
+        old.cli("sql", "--write", "insert into public.s (x) values ('new')")
+        assert rows(old, "select x from public.s where id > 3") == [["new"]]
+        assert "a table backup has no sequences" in old.cli("admin", "restore", (tmp_path / "table").as_uri(), "public.copy", "--json")
 
 
 @pytest.mark.long

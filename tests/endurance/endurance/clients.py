@@ -2,6 +2,7 @@
 
 import http.client
 import itertools
+import os
 import threading
 import time
 from collections import Counter, defaultdict
@@ -14,6 +15,8 @@ from harness.rest import RestError, wait_for
 from support.servers import Stele
 
 OUTAGE_SECONDS = 90
+# Stretches the pauses of all clients. Debug builds on two cores need about 8.
+SLOWDOWN = float(os.environ.get("STELE_LOAD_SLOWDOWN", "1"))
 
 # Each client by its name: a function of a gateway and the number of the turn, and the seconds between turns.
 Schedule = dict[str, tuple[Callable[[Stele, int], None], float]]
@@ -79,7 +82,7 @@ class Clients:
     def _loop(self, name: str) -> None:
         """Keeps a fixed rate. Otherwise the number of recent WAL objects would follow the machine's speed."""
         (client, interval), started = self._clients[name], time.monotonic()
-        while not self._stopping.wait(max(0, started + interval - time.monotonic())):
+        while not self._stopping.wait(max(0, started + SLOWDOWN * interval - time.monotonic())):
             started, turn = time.monotonic(), self.turns[name]
             for attempt in itertools.count(turn):
                 gateways = self._gateways
