@@ -85,6 +85,9 @@ def differences(postgres: Warehouse, stele: Warehouse) -> Iterator[str]:
             yield f"{node}: {error}"
             continue
         count += len(expected)
+        # A macro can take the order of columns from rows with equal sort keys.
+        if stele.options.unmodified and sorted(names) == sorted(our_names):
+            our_names, found = names, [[row[our_names.index(name)] for name in names] for row in found]
         compared = [at for at, name in enumerate(names) if name not in stele.options.ignore]
         if (names, len(expected)) != (our_names, len(found)):
             yield f"{node}: expected {len(expected)} rows of {names}, found {len(found)} of {our_names}"
