@@ -1,10 +1,14 @@
-"""dlt, Alembic, Django, pandas and Polars load and migrate tables with their default options."""
+"""dlt, Alembic, Django, pandas, Polars and DuckDB load and migrate tables with their default options."""
 
 import datetime
 import os
 import subprocess
 import sys
+from decimal import Decimal
+from pathlib import Path
 
+import duckdb
+import duckdb_extension_postgres_scanner
 import pytest
 
 pytestmark = pytest.mark.long
@@ -93,3 +97,15 @@ def test_data_frames_come_back_with_their_types(url):
     assert read.equals(frame) and read.schema == frame.schema
     pandas.DataFrame(values).to_sql("Scores", url, index=False)
     assert pandas.read_sql_table("Scores", url).sort_values("n").to_dict("list") == values
+
+
+def test_duckdb_attaches_loads_and_reads_tables(db, url):
+    extension = next(Path(duckdb_extension_postgres_scanner.__path__[0]).rglob("*.duckdb_extension"))
+    with duckdb.connect() as duck:
+        duck.sql(f"load '{extension}'")
+        duck.sql(f"attach '{url}' as stele (type postgres)")
+        duck.sql("create table stele.ducks as select i as id, 'd' || i as name, i * 1.25 as price, [i, 0] as parts from range(3) r(i)")
+        duck.sql("insert into stele.ducks values (3, null, 0.5, [])")
+        expected = [(1, "d1", Decimal("1.25"), [1, 0]), (2, "d2", Decimal("2.50"), [2, 0]), (3, None, Decimal("0.50"), [])]
+        assert duck.sql("from stele.ducks where id > 0 order by id").fetchall() == expected
+    assert db.execute("select * from ducks where id > 0 order by id").fetchall() == expected
