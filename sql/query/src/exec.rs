@@ -45,7 +45,7 @@ use std::sync::Arc;
 type Scan = BoxStream<'static, common::Result<RecordBatch>>;
 
 /// Each waiting tablet of a sequential scan holds a batch, and up to 1 MiB of its connection's window.
-const MAX_SEQUENTIAL_TABLETS: usize = 128;
+pub(crate) const MAX_SEQUENTIAL_TABLETS: usize = 128;
 
 /// The metric of a scan that counts the rows that passed its conditions, whether they came singly or in groups.
 pub const ROWS_SCANNED: &str = "rows_scanned";

@@ -86,10 +86,14 @@ fn plan_portably<'a>(plan: &'a LogicalPlan, session: &'a dyn Session) -> BoxFutu
                 plan = push_implied_filters(plan)?;
             }
             plan = plan.transform_plans_up(number_by_image)?.data;
+            let has_few_threads = is_run || session.config().target_partitions() <= MAX_SEQUENTIAL_THREADS;
+            let may_stream = has_few_threads && !version.is_v1() && !is_staged(session.config());
+            if may_stream && Footprint::of(session.config()) == Footprint::Normal {
+                plan = statistics::stream_large_groups(plan, session).await?;
+            }
             plan = group_at_tablets(plan, version).await?;
             plan = push_attributes(push_top_n(plan.transform_plans_up(count_days)?.data, &large)?)?;
-            let has_few_threads = is_run || session.config().target_partitions() <= MAX_SEQUENTIAL_THREADS;
-            if has_few_threads && !version.is_v1() && !is_staged(session.config()) {
+            if may_stream {
                 plan = scan_windows_in_sequence(plan)?;
             }
         }

@@ -10,7 +10,7 @@ mod top_n;
 pub(super) use attributes::{attributes_read, push_attributes};
 pub(super) use implied_filters::push_implied_filters;
 pub(super) use large_tables::LargeTables;
-pub(super) use sequential::scan_windows_in_sequence;
+pub(super) use sequential::{groups_follow_key, scan_in_sequence, scan_windows_in_sequence};
 pub(super) use top_n::push_top_n;
 
 use super::error::into_datafusion;
@@ -149,6 +149,10 @@ impl TabletTable {
 
     /// Its groups; `None` if tablets do not make such ones.
     pub(super) fn grouped(&self, grouping: Grouping) -> Option<Arc<dyn TableSource>> {
+        // Tablets return their groups in any order.
+        if self.is_sequential() {
+            return None;
+        }
         if self.restriction().is_some_and(|access| !access.is_pushed_down() || !grouping.columns().iter().all(|name| access.is_clear(name)))
         {
             return None;

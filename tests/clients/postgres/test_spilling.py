@@ -1,4 +1,4 @@
-"""Work that outgrows memory ends in its first attempt, and windows by a key prefix stream. DuckDB gives the expected rows."""
+"""Work that outgrows memory ends in its first attempt, and windows and groups by a key prefix stream. DuckDB gives the expected rows."""
 
 import re
 from collections import Counter
@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import duckdb
 import pytest
+from harness.rest import wait_for
 from support import servers
 from wire_tables import Connection, connect
 
@@ -47,6 +48,24 @@ def test_a_window_by_the_leading_key_part_reads_tablets_in_sequence(small: Conne
     assert "RoundRobin" not in shown, shown
     assert_same(small, query)
     assert "in sequence" not in plan(small, query.replace("by who", "by kind"))
+
+
+def test_groups_that_fit_in_memory_read_tablets_at_once(small: Connection) -> None:
+    assert "in sequence" not in plan(small, "select who, kind, count(*) from few group by 1, 2")
+
+
+@pytest.mark.long
+def test_many_groups_by_the_leading_key_part_stream_without_spilling(small: Connection) -> None:
+    create(small, "grouped", 400_000, "id, who", "[[1000], [200000]]")
+    calls = ", ".join(f"{call}({column})" for call in ("min", "max", "sum", "count") for column in ("cents", "other"))
+    query = f"select id, kind, {calls}, count(*) from grouped where cents % 10 > 0 group by 1, 2"
+    wait_for("a sample of the table", lambda: re.search("tablets=3.*in sequence", plan(small, query)))
+    shown = plan(small, f"analyze {query}")
+    aggregates = re.findall("AggregateExec.*", shown)
+    assert aggregates and all("ordering_mode=" in line for line in aggregates), shown
+    assert set(re.findall(r"spill_count=(\d+)", shown)) == {"0"}, shown
+    assert_same(small, query)
+    assert "in sequence" not in plan(small, query.replace("select id", "select other"))
 
 
 @pytest.mark.long

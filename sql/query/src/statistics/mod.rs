@@ -8,12 +8,14 @@
 //! - `key_overlap` estimates joins whose keys have different ranges, and `cardinality` the output of the other operators.
 //! - `join_order` reorders inner joins, and chooses the build side of every join.
 //! - `large_distinct` finds the `DISTINCT` aggregates that must be able to spill.
+//! - `large_groups` finds the aggregates that must stream in key order.
 //! - `sharing_costs` supplies the estimates by which repeated subplans are shared.
 
 mod cardinality;
 mod join_order;
 mod key_overlap;
 mod large_distinct;
+mod large_groups;
 mod profile;
 mod selectivity;
 mod sharing_costs;
@@ -36,6 +38,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, TableSca
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_planner::PhysicalPlanner;
 pub(crate) use large_distinct::group_large_distinct;
+pub(crate) use large_groups::stream_large_groups;
 pub(crate) use profile::Profiles;
 use sharing_costs::SharingCosts;
 use sql_dialect::SqlVersion;
@@ -72,12 +75,12 @@ pub(crate) async fn plan_physical(plan: LogicalPlan, session: &dyn Session) -> R
     let profiles = shape.profiles(wants_estimates(session.config())).await;
     let (plan, largest_build) = by_cost(plan, &shape, profiles.as_ref(), session)?;
     let explains_joins = shape.has_join && matches!(plan, LogicalPlan::Explain(_));
-    let keeps_key_order = shape.has_sequential_scan && shape.has_range_scan && !shape.has_join;
+    let keeps_key_order = shape.has_sequential_scan && shape.can_keep_key_order();
     if largest_build.is_none() && !explains_joins && !keeps_key_order {
         return planner.create_physical_plan(&plan, session).await;
     }
     let mut state = state.clone();
-    // Rows that are dealt out for a filter or a projection reach their window in no order.
+    // Rows that are dealt out for a filter or a projection reach their window or aggregate in no order.
     state.config_mut().options_mut().optimizer.enable_round_robin_repartition &= !keeps_key_order;
     if let Some(rows) = largest_build {
         configure_joins(state.config_mut().options_mut(), rows, may_share_memory(session));
@@ -187,6 +190,11 @@ impl Shape {
     /// Whether it has enough operators, and scans a table often enough, to repeat a subplan.
     fn may_repeat(&self) -> bool {
         self.costly_operators > 1 && self.scans > self.tables.len()
+    }
+
+    /// Whether it may do without dealing rows out to threads. Joins need that, and lookups gain nothing from the order.
+    fn can_keep_key_order(&self) -> bool {
+        self.has_range_scan && !self.has_join
     }
 
     fn add_scan(&mut self, scan: &TableScan) {

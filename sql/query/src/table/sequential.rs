@@ -5,24 +5,34 @@
 //! ```
 //!
 //! All rows then arrive in key order, and only those of one user need sorting. Tablets that are read at once would interleave, and the
-//! whole table would be sorted on disk.
+//! whole table would be sorted on disk. An aggregate whose keys include the leading key part can stream in the same way.
 
 use super::TabletTable;
 use super::top_n::position_in;
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
 use datafusion::datasource::provider_as_source;
-use datafusion::logical_expr::{Expr, LogicalPlan, TableScan, Window};
+use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, TableScan, Window};
 use sql_dialect::plan_traversal::{PlanNode, TreeNode};
 use std::sync::Arc;
 
 /// Marks the scans below such windows.
 pub(crate) fn scan_windows_in_sequence(plan: LogicalPlan) -> Result<LogicalPlan> {
     let marked = plan.transform_plans_up(|node| match &node {
-        LogicalPlan::Window(window) if follows_key(window) => node.transform_up(|below| Ok(mark(below))),
+        LogicalPlan::Window(window) if follows_key(window) => scan_in_sequence(node),
         _ => Ok(Transformed::no(node)),
     });
     Ok(marked?.data)
+}
+
+/// Marks the scans below `node`.
+pub(crate) fn scan_in_sequence(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    node.transform_up(|below| Ok(mark(below)))
+}
+
+/// Whether a group key is the leading key part of the only scan below the aggregate.
+pub(crate) fn groups_follow_key(aggregate: &Aggregate) -> bool {
+    aggregate.group_expr.iter().filter_map(|key| position_in(&aggregate.input, key)).any(|at| is_leading_part(&aggregate.input, at))
 }
 
 fn follows_key(window: &Window) -> bool {
@@ -50,5 +60,6 @@ fn mark(node: LogicalPlan) -> Transformed<LogicalPlan> {
         return Transformed::no(node);
     };
     source.usage.in_sequence = true;
+    source.usage.any_order = false;
     Transformed::yes(LogicalPlan::TableScan(TableScan { source: provider_as_source(Arc::new(source)), ..scan.clone() }))
 }
