@@ -388,3 +388,29 @@ fn default_write_buffer_bytes() -> usize {
 fn yes() -> bool {
     true
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn disk_cache(store: &str, disk_cache_bytes: Option<u64>) -> Option<u64> {
+        let defaults = TabletServerConfig::new(local(0), PathBuf::from("data"), store.to_owned(), Vec::new());
+        TabletServerConfig { disk_cache_bytes, ..defaults }.disk_cache()
+    }
+
+    #[test]
+    fn the_disk_cache_is_on_by_default_only_for_a_cloud_store() {
+        for store in ["s3://bucket/prefix", "gs://bucket/prefix", "az://container/prefix"] {
+            assert_eq!(disk_cache(store, None), Some(1 << 30), "{store}");
+        }
+        for store in ["bucket", "/var/lib/stele/bucket", "file:///var/lib/stele/bucket"] {
+            assert_eq!(disk_cache(store, None), None, "{store}");
+        }
+    }
+
+    #[test]
+    fn a_given_size_overrides_the_default_of_the_disk_cache() {
+        assert_eq!(disk_cache("s3://bucket/prefix", Some(0)), None);
+        assert_eq!(disk_cache("bucket", Some(64 << 20)), Some(64 << 20));
+    }
+}
