@@ -61,6 +61,7 @@ def measure(
             given.rate,
             given.rate // REQUESTS_PER_SECOND,
             is_random=True,
+            has_time_column=True,
             split_at=split_at,
         ),
         ["--stage-worker=false"],

@@ -17,6 +17,8 @@ from .weeks import TABLE, Events
 PRIME = 2**31 - 1
 AS_NUMBER = {"VARCHAR": "ascii({0}) * 256 + length({0})", "DATE": "cast(extract(doy from {0}) as bigint)"}
 IN_TIME = 'partition by user_id order by "at"'
+# An undeclared attribute in Stele, and a column in DuckDB.
+COUNTRY = "attrs->>'country'"
 QUERIES = {
     "running_total": f"select user_id, event_id, (sum(cents) over ({IN_TIME}))::bigint as total from {TABLE}",
     "latest_per_user": f"""select user_id, event_id, kind from
@@ -30,7 +32,7 @@ QUERIES = {
     "self_join": f"""select seen.user_id, count(*) as pairs, sum(bought.cents)::bigint as cents from {TABLE} seen join {TABLE} bought
         on bought.user_id = seen.user_id and bought."at" > seen."at" and bought."at" <= seen."at" + interval '1 day'
         where seen.kind = 'view' and bought.kind = 'purchase' group by 1""",
-    "next_event": f"""select earlier.kind, count(*) as pairs, sum(later.cents)::bigint as cents
+    "next_event": f"""select earlier.{COUNTRY} as country, count(*) as pairs, sum(later.cents)::bigint as cents
         from {TABLE} earlier join {TABLE} later on later.event_id = earlier.event_id + 1 group by 1""",
 }
 
@@ -52,15 +54,15 @@ class Built:
 
 def check(deployment: Deployment, events: Events, name: str) -> None:
     """Compares the count and a checksum of all rows with DuckDB's, which are kept beside the events."""
-    peer = events.duckdb
+    peer, query = events.duckdb, QUERIES[name].replace(COUNTRY, "country")
     peer.query(f"set memory_limit = '4GB'; create or replace view {TABLE} as from {literal(events.file)}")
-    values = [AS_NUMBER.get(str(kind), "{0}").format(column) for column, kind, *_ in peer.query(f"describe {QUERIES[name]}")()]
+    values = [AS_NUMBER.get(str(kind), "{0}").format(column) for column, kind, *_ in peer.query(f"describe {query}")()]
     terms = " + ".join(f"cast(coalesce({value} + 1, 0) as bigint) * {pow(48_271, at + 3, PRIME)}" for at, value in enumerate(values))
 
     def checksum(rows: str) -> str:
         return f"select count(*), cast(sum(h * h % {PRIME}) as bigint) from (select ({terms}) % {PRIME} as h from {rows}) as hashed"
 
-    sql = checksum(f"({QUERIES[name]})")
+    sql = checksum(f"({query})")
     kept = events.file.with_suffix(f".{hashlib.sha256(sql.encode()).hexdigest()[:16]}.json")
     if not kept.exists():
         kept.write_text(json.dumps(peer.query(sql)()[0]))

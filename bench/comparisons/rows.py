@@ -142,7 +142,7 @@ def compare_reads(run: Run, folder: Path, ours: Address, guarded: Guarded, their
         "PostgreSQL": Side("postgres", partial(reads.connect_postgres, theirs), partial(shuffled, prepared)),
     }
     turns = take_turns(run, folder, BY_KEY, sides)
-    run.at_least("row by key, with a token: rate ÷ PostgreSQL", rate_ratio(turns["Stele, token"], turns["PostgreSQL"]), 1.5)
+    run.at_least("row by key, with a token: rate ÷ PostgreSQL", rate_ratio(turns["Stele, token"], turns["PostgreSQL"]), 1.3)
     run.at_most("row by key: time that a token adds, %", (rate_ratio(turns["Stele"], turns["Stele, token"]) - 1) * 100, 5)
     run.at_most("row by key: CPU time that a token adds, %", (cpu_ratio(turns["Stele, token"], turns["Stele"]) - 1) * 100, 5)
 

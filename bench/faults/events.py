@@ -7,6 +7,7 @@ import re
 import statistics
 import time
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from random import Random
 
 from harness.rest import Rest
@@ -21,7 +22,8 @@ IDS_PER_REQUEST = 1000
 KEY = [{"user_id": "string"}, {"at": "timestamp"}, {"event_id": "int64"}]
 TEXTS = dict.fromkeys(("event_type", "session", "device", "country", "message"), "string")
 ATTRIBUTES = TEXTS | {"price": "float64", "quantity": "int64", "paid": "bool", "received_at": "timestamp", "payload": "json"}
-RANDOM_LINE = b'{"user_id":"u%05d","at":"2026-01-15T00:00:00Z","event_id":%d%03d,"v":"%s"}\n'
+FIXED_TIME = b"2026-01-15T00:00:00Z"
+RANDOM_LINE = b'{"user_id":"u%05d","at":"%s","event_id":%d%03d,"v":"%s"}\n'
 
 
 @dataclass(frozen=True)
@@ -32,6 +34,8 @@ class Shape:
     batch: int = 500
     clients: int = 900
     is_random: bool = False
+    # The table has time slices, and random events have the time of their request.
+    has_time_column: bool = False
     split_at: tuple[str, ...] = ("u33333", "u66666")
 
 
@@ -78,7 +82,8 @@ class Load:
     def __init__(self, rest: Rest, table: str, shape: Shape) -> None:
         self._rest, self.table, self.shape, self._random = rest, table, shape, Random(1)
         columns = {"v": "bytes"} if shape.is_random else ATTRIBUTES
-        rest.post("/v1/tables", {"name": table, "key": KEY, "columns": columns, "split_at": [[user] for user in shape.split_at]})
+        spec = {"name": table, "key": KEY, "columns": columns, "split_at": [[user] for user in shape.split_at]}
+        rest.post("/v1/tables", {**spec, "time_column": "at"} if shape.has_time_column else spec)
         bodies = ("".join(_line(self._random, n) for n in range(shape.batch)) for _ in range(0 if shape.is_random else BODIES))
         self._bodies = [body.encode().split(b"#") for body in bodies]
         self._idle: list[tuple[asyncio.StreamReader, asyncio.StreamWriter]] = []
@@ -114,8 +119,9 @@ class Load:
     def _body(self, number: int) -> bytes:
         if self._bodies:
             return (b"%d" % number).join(self._bodies[number % BODIES])
+        at = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ").encode() if self.shape.has_time_column else FIXED_TIME
         values = (base64.b64encode(self._random.randbytes(400)) for _ in range(self.shape.batch))
-        return b"".join(RANDOM_LINE % (self._random.randrange(USERS), number, n, value) for n, value in enumerate(values))
+        return b"".join(RANDOM_LINE % (self._random.randrange(USERS), at, number, n, value) for n, value in enumerate(values))
 
     async def _post(self, body: bytes) -> str:
         # The gateway closes connections that stay idle.
