@@ -27,7 +27,7 @@ pub struct Entry {
     pub what: Operation,
 }
 
-/// The operation in an entry: a client's command or the leader's own change.
+/// The operation in an entry: a client's command, the leader's own change, or a batch of commands.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[expect(clippy::large_enum_variant, reason = "entries are decoded and applied in small batches")]
 pub enum Operation {
@@ -35,6 +35,20 @@ pub enum Operation {
     Command(AsJson<Command>),
     /// The leader's own.
     Change(Change),
+    /// Independent commands, each applied as if it had its own entry. Needs log format 7.
+    Batch(Vec<AsJson<Command>>),
+}
+
+impl Entry {
+    /// One entry for each command of a batch, in order. Any other entry stays as it is.
+    #[must_use]
+    pub fn into_members(self) -> Vec<Self> {
+        let Self { at, what } = self;
+        match what {
+            Operation::Batch(commands) => commands.into_iter().map(|command| Self { at, what: Operation::Command(command) }).collect(),
+            what => vec![Self { at, what }],
+        }
+    }
 }
 
 /// What the leader decides by itself. Each says enough to be refused or to do nothing if it comes late.
@@ -241,6 +255,6 @@ pub struct Assignment {
     pub incarnation: Incarnation,
 }
 
-/// What the state machine answers to an entry.
+/// What the state machine answers to an entry: one result for each of its [members](Entry::into_members).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Outcome(pub Result<Reply, Error>);
+pub struct Outcome(pub Vec<Result<Reply, Error>>);

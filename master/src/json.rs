@@ -41,6 +41,12 @@ pub fn size(value: &impl Serialize) -> usize {
     count(value, usize::MAX)
 }
 
+/// Bytes of `value` as JSON, unless they exceed `limit`. Stops encoding at the limit.
+pub fn size_within(value: &impl Serialize, limit: usize) -> Option<usize> {
+    let bytes = count(value, limit);
+    (bytes <= limit).then_some(bytes)
+}
+
 /// Whether `value` takes more than `limit` bytes as JSON. Stops encoding at the limit.
 pub fn exceeds(value: &impl Serialize, limit: usize) -> bool {
     count(value, limit) > limit

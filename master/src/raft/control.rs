@@ -29,7 +29,7 @@ use tokio::time::timeout;
 
 /// The newest log format that this release reads. The variants of [`crate::entry::Change`] that need format 2 say so.
 /// Format 3 adds replicated records and erasure. Format 4 adds the commands and table settings of the Bigtable admin API.
-/// Format 5 adds metrics tables. Format 6 adds undo records, grace periods and delta state. Format 7 adds cuts.
+/// Format 5 adds metrics tables. Format 6 adds undo records, grace periods and delta state. Format 7 adds cuts and batches.
 pub(crate) const LOG_FORMAT: u32 = 7;
 /// Node ids start at 1, so a vote for this id elects no node.
 const NO_NODE: NodeId = 0;

@@ -23,7 +23,9 @@ async fn replay(format: u32) -> ClusterState {
         let entry: Entry<TypeConfig> = envelope::decode(ENTRY, FORMAT, stored).unwrap();
         let (index, encoded) = (entry.log_id.index, envelope::encode(ENTRY, FORMAT, &entry).unwrap());
         assert_eq!(encoded.escape_ascii().to_string(), stored.escape_ascii().to_string(), "entry {index}");
-        machine.apply([entry]).await.unwrap().remove(0).0.unwrap_or_else(|e| panic!("entry {index}: {e}"));
+        for result in machine.apply([entry]).await.unwrap().remove(0).0 {
+            result.unwrap_or_else(|e| panic!("entry {index}: {e}"));
+        }
     }
     machine.watch().borrow().state.clone()
 }

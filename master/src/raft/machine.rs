@@ -127,10 +127,12 @@ impl Machine {
 
 fn apply_one(applied: &mut Applied, entry: Entry<TypeConfig>) -> Outcome {
     applied.last = Some(entry.log_id);
-    let done = || Ok(Reply::Done { catalog: 0 });
+    let done = || vec![Ok(Reply::Done { catalog: 0 })];
     match entry.payload {
         EntryPayload::Blank => Outcome(done()),
-        EntryPayload::Normal(entry) => Outcome(apply_or_refuse(&mut applied.state, entry)),
+        EntryPayload::Normal(entry) => {
+            Outcome(entry.into_members().into_iter().map(|member| apply_or_refuse(&mut applied.state, member)).collect())
+        }
         EntryPayload::Membership(membership) => {
             applied.membership = StoredMembership::new(Some(entry.log_id), membership);
             Outcome(done())

@@ -35,6 +35,8 @@ pub(super) enum Feature {
     /// Reads that judge ages at an earlier time.
     AgedReads,
     Cuts,
+    /// Raft entries with several commands.
+    Batches,
     IncrementalCheckpoints,
     /// The lineage of SQL copies.
     Lineage,
@@ -58,7 +60,7 @@ impl Feature {
             Self::TableSettings => (6, |report| report.keeps_history),
             Self::Scrubs => (6, |report| report.scrubs),
             Self::AgedReads => (6, |report| report.holds_ages),
-            Self::Cuts | Self::IncrementalCheckpoints | Self::Lineage | Self::DamagedWals => (7, |_| true),
+            Self::Cuts | Self::Batches | Self::IncrementalCheckpoints | Self::Lineage | Self::DamagedWals => (7, |_| true),
             // These came with one release.
             Self::Commits | Self::ContinuousBackup | Self::SqlTypes => (7, |report| report.holds_ages),
         }

@@ -4,6 +4,7 @@
 //! - `node` holds the state that all parts share. It includes `in_flight` (background tasks) and `master_clients` (connections).
 //! - `service` implements `stele.v1.Master` through `submit`, `heartbeat` and `watch`. On a follower, `forward` relays the calls
 //!   to the leader.
+//! - `batcher` commits concurrent claims and publishes in one Raft entry.
 //! - `assignment_stream` computes the replies of one heartbeat stream.
 //! - `admin` lists servers, tablets, procedures and snapshots for operators. `admin::telemetry` runs [`crate::telemetry`].
 //! - `leader` is the loop that commits the decisions of [`crate::policy::decide`]. It transfers leadership at shutdown.
@@ -21,6 +22,7 @@
 mod admin;
 mod assignment_stream;
 mod backups;
+mod batcher;
 mod features;
 mod fencing;
 mod forward;

@@ -1,16 +1,17 @@
+use super::batcher::{Batcher, Log};
 use super::in_flight::{BackupWork, FenceAttempts, ProcedureProgress, RunningTasks};
 use super::master_clients::MasterClients;
 use super::read_index::ReadIndex;
 use crate::checkpoint::Checkpointer;
 use crate::cluster_clock::ClusterClock;
-use crate::entry::{BackupStep, Change, Entry, Operation};
+use crate::entry::{BackupStep, Change, Entry, Operation, Outcome};
 use crate::policy::{Now, SoftState};
 use crate::raft::{Applied, NodeId, PeerControl, PeerLinks, PeerResponses, Raft};
 use crate::telemetry::Telemetry;
 use common::envelope::AsJson;
 use common::store::SharedStore;
 use common::threads::Threads;
-use common::time::SharedClock;
+use common::time::{Micros, SharedClock};
 use common::{Error, Result};
 use openraft::error::{ClientWriteError, RaftError};
 use parking_lot::{Mutex, MutexGuard};
@@ -38,6 +39,7 @@ pub(super) struct Node {
     pub(super) threads: Threads,
     /// Validates commands before they are proposed.
     pub(super) admission: crate::admission::Admission,
+    pub(super) batcher: Batcher,
     pub(super) read_index: ReadIndex,
     pub(super) checkpointer: Checkpointer,
     /// The object store.
@@ -98,6 +100,7 @@ impl Node {
         let read_index = ReadIndex::start(raft.clone());
         let control = PeerControl::new(raft.clone(), clients.net().clone());
         let cluster_clock = Arc::new(ClusterClock::new(clock.clone()));
+        let batcher = Batcher::start(Arc::new(RaftLog { raft: raft.clone(), applied: applied.clone(), clock: cluster_clock.clone() }));
         Self {
             id,
             raft,
@@ -108,6 +111,7 @@ impl Node {
             links: Arc::new(PeerLinks::new(clock, policy.zone.clone())),
             threads,
             admission: crate::admission::Admission::default(),
+            batcher,
             read_index,
             checkpointer,
             store,
@@ -200,9 +204,31 @@ impl Node {
     /// # Errors
     /// The state machine's; `Unavailable` if it was not committed or the outcome is unknown.
     pub(super) async fn propose(&self, what: Operation) -> Result<(u64, Reply)> {
+        self.batcher.propose_alone(what).await
+    }
+}
+
+/// The log of this master's Raft node.
+struct RaftLog {
+    raft: Raft,
+    applied: watch::Receiver<Arc<Applied>>,
+    clock: SharedClock,
+}
+
+#[async_trait::async_trait]
+impl Log for RaftLog {
+    fn now(&self) -> Micros {
+        self.clock.now()
+    }
+
+    fn applied(&self) -> Arc<Applied> {
+        self.applied.borrow().clone()
+    }
+
+    async fn write(&self, what: Operation) -> Result<(u64, Outcome)> {
         let entry = Entry { at: self.clock.now(), what };
         match self.raft.client_write(entry).await {
-            Ok(response) => Ok((response.log_id.index, response.data.0?)),
+            Ok(response) => Ok((response.log_id.index, response.data)),
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => Err(not_leader(to.leader_id, to.leader_node)),
             Err(e) => Err(Error::unavailable(format!("the master cannot commit: {e}"))),
         }

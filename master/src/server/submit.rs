@@ -2,6 +2,7 @@ mod alerts;
 mod delta_state;
 mod opening;
 
+use super::features::Feature;
 use super::node::Node;
 use super::{admin, backups, members};
 use crate::entry::{Change, Operation};
@@ -144,7 +145,7 @@ async fn commit(node: &Node, mut command: Command) -> Result<Reply> {
         alerts::settle_dropped(node, &command).await?;
     }
     let before = node.state();
-    let (index, reply) = node.propose(Operation::Command(AsJson(command))).await?;
+    let (index, reply) = node.batcher.propose(command, Feature::Batches.is_known(node)).await?;
     drop((permit, gate));
     node.wake.notify_one();
     if alters || writes_records {

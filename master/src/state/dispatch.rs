@@ -18,7 +18,7 @@ use common::{Error, Result};
 use protocol::catalog::Author;
 use protocol::rpc::master::{Command, Reply, TableAdminCommand};
 
-/// Runs `entry`: all of it, or on an error nothing.
+/// Runs `entry`: all of it, or on an error nothing. A batch must be [split](Entry::into_members) first.
 ///
 /// # Errors
 /// Of the command; see [`Command`].
@@ -54,6 +54,7 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Result<Reply> {
             run_change(&mut next, change, entry.at)?;
             done()
         }
+        Operation::Batch(_) => return Err(Error::internal("a batch must be applied one command at a time")),
     };
     former_inputs::follow(state, &mut next);
     undo::history::follow_tables(state, &mut next, entry.at);
