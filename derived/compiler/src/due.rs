@@ -41,7 +41,7 @@ pub use at_cut::{AtCut, Loads};
 pub use clock::TableClock;
 pub use decider::Decider;
 pub use frozen::{expired_results, frozen, frozen_until, missed, returning_rows_warning, why_frozen};
-pub use inputs::watermark;
+pub use inputs::{loader_watermark, watermark};
 
 /// Everything a decision depends on.
 #[derive(Clone, Copy, Debug)]

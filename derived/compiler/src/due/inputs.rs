@@ -344,5 +344,11 @@ pub fn watermark(catalog: &Catalog, table: &Table, now: Micros) -> Micros {
     if let Some(committed) = captured::watermark(catalog, &table.name) {
         return committed.before(table.lateness());
     }
+    loader_watermark(catalog, table, now)
+}
+
+/// The [`watermark`] of a table that no source writes.
+#[must_use]
+pub fn loader_watermark(catalog: &Catalog, table: &Table, now: Micros) -> Micros {
     catalog.watermarks.get(&table.id).copied().unwrap_or_else(|| now.before(table.lateness()))
 }

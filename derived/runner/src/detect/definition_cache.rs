@@ -121,6 +121,16 @@ fn found_in(catalog: &Catalog, environment: &str, input: &str) -> String {
     catalog.resolve(environment, input).map_or_else(|| input.to_owned(), |t| t.name.clone())
 }
 
+/// A table that definitions read and that has no windows.
+pub struct UnwindowedInput {
+    /// The table.
+    pub table: Arc<Table>,
+    /// The names of the definitions that read it.
+    pub readers: Vec<String>,
+    /// Those that [begin with their inputs](CompiledDefinition::begins_with_its_inputs).
+    pub readers_without_start: Vec<String>,
+}
+
 /// The compiled definitions of a catalog.
 #[derive(Default)]
 pub struct DefinitionCache {
@@ -130,8 +140,8 @@ pub struct DefinitionCache {
     pub broken: BTreeMap<String, String>,
     /// The [notices](Review::notice) of the tables that need a repair.
     pub repairs: BTreeMap<String, String>,
-    /// The tables that definitions read and that have no windows, with the names of those that read each.
-    pub unwindowed: Vec<(Arc<Table>, Vec<String>)>,
+    /// The inputs that are polled.
+    pub unwindowed: Vec<UnwindowedInput>,
     /// The raw tables that are part of cuts.
     pub followed_raw: Vec<Arc<Table>>,
     /// The definitions with a schedule.
@@ -220,7 +230,12 @@ impl DefinitionCache {
             .filter(|table| table.kind != TableKind::Derived)
             .cloned()
             .collect();
-        let with_readers = |id: TableId| Some((catalog.table_by_id(id)?.clone(), self.readers_of(id).to_vec()));
+        let lacks_start = |name: &&String| self.compiled.get(*name).is_some_and(|compiled| compiled.begins_with_its_inputs());
+        let with_readers = |id: TableId| {
+            let (table, readers) = (catalog.table_by_id(id)?.clone(), self.readers_of(id).to_vec());
+            let readers_without_start = readers.iter().filter(lacks_start).cloned().collect();
+            Some(UnwindowedInput { table, readers, readers_without_start })
+        };
         self.unwindowed = unwindowed.into_iter().filter_map(with_readers).collect();
     }
 

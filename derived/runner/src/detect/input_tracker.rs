@@ -9,9 +9,9 @@
 mod edges;
 
 use super::change_scan::SharedScans;
-use super::definition_cache::{CompiledDefinition, DefinitionCache};
+use super::definition_cache::{CompiledDefinition, DefinitionCache, UnwindowedInput};
 use super::followed::cursor;
-use super::input_versions::InputVersions;
+use super::input_versions::{InputVersions, Snapshots};
 use super::polls::{Poll, Polls};
 use super::referenced_tables::ReferencedTables;
 use super::targets::{self, Moment, Targets};
@@ -271,15 +271,12 @@ impl InputTracker {
     /// Polls each input without windows. Returns the readers of the inputs that changed.
     async fn poll(&mut self, now: Micros, begun: Duration) -> BTreeSet<String> {
         let (mut names, mut as_of) = (BTreeSet::new(), begun);
-        let tables = self.definitions.unwindowed.iter().map(|(table, _)| table.clone()).chain(self.inputs_of_others()).collect();
+        let tables = self.definitions.unwindowed.iter().map(|input| input.table.clone()).chain(self.inputs_of_others()).collect();
         let mut snapshots = self.versions.take_snapshots(&self.cluster, &self.catalog, tables).await;
-        for (table, readers) in &self.definitions.unwindowed {
-            let unknown = !self.versions.knows_earliest(table.id);
-            // Nobody else asks for the earliest row, and to find it rows are read.
-            let compiled = &self.definitions.compiled;
-            let mut led = readers.iter().filter(|name| compiled.get(*name).is_some_and(|c| c.begins_with_its_inputs()));
-            // A reader that follows no changes so far has yet to learn where to begin.
-            let first = table.time_column.is_some() && led.any(|name| unknown || cursor(&self.catalog, name, table.id).is_none());
+        for UnwindowedInput { table, readers, readers_without_start } in &self.definitions.unwindowed {
+            // Only a reader that follows no changes so far has yet to learn where to begin. Finding the earliest row reads rows.
+            let is_new = |name: &String| !self.versions.knows_earliest(table.id) || cursor(&self.catalog, name, table.id).is_none();
+            let first = readers_without_start.iter().any(is_new) && table.time_column.is_some();
             match self.versions.poll(&self.cluster, &self.catalog, table, first, &mut snapshots).await {
                 Ok(true) => names.extend(readers.iter().cloned()),
                 Ok(false) => {}
@@ -290,15 +287,20 @@ impl InputTracker {
         let (watermarks, ingesting) = (self.versions.watermarks().clone(), self.catalog.ingesting.iter().copied().collect());
         let poll =
             Poll { tick: self.ticks, as_of, loads: Arc::new(Loads { time: now, watermarks, ingesting }), declarations: self.declarations };
-        self.polls.add(poll, self.versions_for_cut().into_iter().chain(snapshots.rest()).collect(), &self.catalog.cuts);
+        let mut versions = self.versions_for_cut(&snapshots);
+        versions.extend(snapshots.rest());
+        self.polls.add(poll, versions, &self.catalog.cuts);
         names
     }
 
     /// The polled versions of the raw tables that some definition follows. The tables of a source are all at one checkpoint.
-    fn versions_for_cut(&self) -> Vec<(TableId, VersionMap)> {
-        let version = |table: &Arc<Table>| match captured::Owner::of(&self.catalog, &table.name) {
-            Some(_) => Some((table.id, captured::Versions::of(&self.catalog, &table.name).published.unwrap_or_default())),
-            None => Some((table.id, self.versions.pin(table.id)?.clone())),
+    fn versions_for_cut(&self, snapshots: &Snapshots) -> Vec<(TableId, VersionMap)> {
+        let version = |table: &Arc<Table>| {
+            if snapshots.is_captured(table) {
+                Some((table.id, captured::Versions::of(&self.catalog, &table.name).published.unwrap_or_default()))
+            } else {
+                Some((table.id, self.versions.pin(table.id)?.clone()))
+            }
         };
         self.definitions.followed_raw.iter().filter(|_| self.uses_cuts).filter_map(version).collect()
     }
@@ -335,10 +337,8 @@ impl InputTracker {
     /// Finds the earliest row again in the inputs whose changes did not tell it. This happens before any decision is made, because
     /// a table would count as fresh while windows before its known start are due.
     async fn refresh_earliest(&mut self) -> Result<()> {
-        let compiled = &self.definitions.compiled;
-        for (table, readers) in &self.definitions.unwindowed {
-            let is_needed = || readers.iter().any(|name| compiled.get(name).is_some_and(|c| c.begins_with_its_inputs()));
-            if self.versions.is_earliest_stale(table.id) && is_needed() {
+        for UnwindowedInput { table, readers_without_start, .. } in &self.definitions.unwindowed {
+            if !readers_without_start.is_empty() && self.versions.is_earliest_stale(table.id) {
                 self.versions.refresh_earliest(&self.cluster, table).await?;
             }
         }

@@ -56,9 +56,17 @@ pub struct Snapshots {
     /// Monotonic, and by the wall clock. Both precede the versions.
     at: (Duration, Micros),
     tables: BTreeMap<TableId, Result<Snapshot>>,
+    /// The names of the captured tables.
+    captured: BTreeSet<String>,
 }
 
 impl Snapshots {
+    /// Whether a source writes the table. Its version then comes from the catalog.
+    #[must_use]
+    pub fn is_captured(&self, table: &Table) -> bool {
+        self.captured.contains(&table.name)
+    }
+
     /// The versions that no [poll](InputVersions::poll) has taken.
     pub fn rest(self) -> impl Iterator<Item = (TableId, VersionMap)> {
         self.tables.into_iter().filter_map(|(table, found)| Some((table, found.ok()?.version)))
@@ -149,7 +157,8 @@ impl InputVersions {
     ///
     /// A table that does not answer keeps its old version. So do those that a view may combine with it, if they may share a commit.
     pub async fn take_snapshots(&self, cluster: &Cluster, catalog: &Catalog, mut tables: Vec<Arc<Table>>) -> Snapshots {
-        tables.retain(|table| table.kind != TableKind::Derived && Owner::of(catalog, &table.name).is_none());
+        let captured = Owner::tables(catalog);
+        tables.retain(|table| table.kind != TableKind::Derived && !captured.contains(&table.name));
         let at = (cluster.clock().monotonic(), cluster.clock().now());
         let mut tables = cluster.snapshots(&tables, None).await;
         let failed: BTreeSet<TableId> = tables.iter().filter(|(_, found)| found.is_err()).map(|(id, _)| *id).collect();
@@ -161,11 +170,11 @@ impl InputVersions {
                 }
             }
         }
-        Snapshots { at, tables }
+        Snapshots { at, tables, captured }
     }
 
     /// Takes in the version of a table, and returns whether it changed.
-    /// `first` means that a reader still needs the table's earliest event time.
+    /// `catalog` is that of the `snapshots`. `first` means that a reader still needs the table's earliest event time.
     ///
     /// # Errors
     /// The errors of cluster reads, such as `Unavailable`.
@@ -178,14 +187,18 @@ impl InputVersions {
         snapshots: &mut Snapshots,
     ) -> Result<bool> {
         let ((at, now), snapshot) = (snapshots.at, snapshots.tables.remove(&table.id).transpose()?);
-        let watermark = derived::due::watermark(catalog, table, now);
+        let is_captured = snapshots.is_captured(table);
+        let watermark =
+            if is_captured { derived::due::watermark(catalog, table, now) } else { derived::due::loader_watermark(catalog, table, now) };
         let loading = |catalog: &Catalog| (catalog.watermarks.get(&table.id).copied(), catalog.ingesting.contains(&table.id));
         let load_state = loading(catalog);
         // A captured table has the empty version until its first snapshot is published.
-        let checkpoint = Owner::of(catalog, &table.name).map(|_| Versions::of(catalog, &table.name).published.unwrap_or_default());
+        let checkpoint = is_captured.then(|| Versions::of(catalog, &table.name).published.unwrap_or_default());
         let unaligned = checkpoint.as_ref().is_some_and(VersionMap::is_empty);
         let first = first && !unaligned;
-        if let Some((polled, checkpoint)) = self.seen.get_mut(&table.id).zip(checkpoint.as_ref()) {
+        if let Some(checkpoint) = &checkpoint
+            && let Some(polled) = self.seen.get_mut(&table.id)
+        {
             polled.unaligned |= polled.pin != *checkpoint;
         }
         let known = self.seen.get(&table.id);

@@ -36,7 +36,8 @@ pub struct Polls {
 
 impl Polls {
     /// Adds a poll that has found these versions.
-    pub fn add(&mut self, poll: Poll, versions: Vec<(TableId, VersionMap)>, cuts: &Cuts) {
+    pub fn add(&mut self, poll: Poll, mut versions: Vec<(TableId, VersionMap)>, cuts: &Cuts) {
+        cuts.remove_included(&mut versions);
         (self.waiting, self.news) = (Some(poll), versions);
         self.follow(cuts);
     }

@@ -100,7 +100,14 @@ impl Findings<'_> {
     /// The ages that must move. A table judges all its inputs at one time, so inputs with a common reader move together.
     fn ages(&self) -> Vec<(Track, Micros)> {
         let (catalog, mut readers) = (&self.tick.catalog, Vec::new());
+        let expiring: BTreeSet<&String> = catalog.tables.all().filter(|table| table.max_age().is_some()).map(|table| &table.name).collect();
+        if expiring.is_empty() {
+            return Vec::new();
+        }
         for (name, compiled) in &self.tracker.definitions().compiled {
+            if !compiled.artifact.inputs.iter().any(|input| expiring.contains(&input.name)) {
+                continue;
+            }
             let clock = TableClock::of(&compiled.artifact, catalog);
             let tracks: Vec<Track> = clock.followed_ages().into_iter().map(Track::Ages).collect();
             if let Some(table) = catalog.table(name).filter(|_| !tracks.is_empty()) {

@@ -4,7 +4,7 @@ use super::whole_commits::{Polled, lowest_seqs};
 use crate::Cluster;
 use crate::call::RETRY_TIMEOUT;
 use crate::version::{MAX_CONCURRENT_CALLS, status_of};
-use common::ids::{Seq, TableId, TabletId};
+use common::ids::{Seq, ServerId, TableId, TabletId};
 use common::key::KeyRange;
 use common::schema::{Table, TableKind};
 use common::version::VersionMap;
@@ -16,7 +16,7 @@ use protocol::connectors::captured::Owner;
 use protocol::rpc::tablet::{PollRequest, PolledTablet, Target};
 use protocol::rpc::tablet::{RecentCommits, StatusRequest, StatusResponse};
 use std::collections::BTreeMap;
-use std::collections::HashMap;
+use std::iter::Peekable;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -41,9 +41,31 @@ pub struct Snapshot {
     pub quiet: Duration,
 }
 
-type Poll = Vec<(Tablet, StatusResponse)>;
+/// The answer of one tablet to a poll.
+struct Answer {
+    table: TableId,
+    tablet: TabletId,
+    range: KeyRange,
+    visible_seq: u64,
+    commits: Option<RecentCommits>,
+}
+
+impl Answer {
+    fn of_status((tablet, status): (Tablet, StatusResponse)) -> Self {
+        let range = status.range.map_or(tablet.range, Into::into);
+        Self { table: tablet.table, tablet: tablet.id, range, visible_seq: status.visible_seq, commits: status.commits }
+    }
+
+    fn has_commits(&self) -> bool {
+        self.commits.as_ref().is_some_and(|commits| !commits.list.is_empty())
+    }
+}
+
+type Poll = Vec<Answer>;
 /// A table, and the keys that are read.
 type Part<'t> = (&'t Table, &'t [KeyRange]);
+/// The answers of each server, in the order of its request.
+type Replies = BTreeMap<Option<ServerId>, Peekable<std::vec::IntoIter<PolledTablet>>>;
 type Snapshots = BTreeMap<TableId, Result<Snapshot>>;
 
 /// The polls since a time.
@@ -60,23 +82,26 @@ impl Search {
 
     /// Takes in a poll, and returns the seqs of its tablets once they are known.
     fn add(&mut self, poll: &Poll) -> Option<Vec<u64>> {
-        if let [(_, only)] = &poll[..] {
+        if let [only] = &poll[..] {
             return Some(vec![only.visible_seq]);
         }
         let elapsed = self.began.elapsed().as_micros() as u64;
-        let has_gap = |(tablet, status): &(Tablet, StatusResponse)| {
-            status.commits.as_ref().is_some_and(|commits| commits.complete_us < elapsed)
-                || !(self.seen.is_empty() || self.seen.contains_key(&tablet.id))
+        let has_gap = |answer: &Answer| {
+            answer.commits.as_ref().is_some_and(|commits| commits.complete_us < elapsed)
+                || !(self.seen.is_empty() || self.seen.contains_key(&answer.tablet))
         };
         if poll.iter().any(has_gap) {
             *self = Self::new();
             return None;
         }
-        let polled = |(tablet, status): &(Tablet, StatusResponse)| {
-            let (first, previous) = self.seen.get(&tablet.id).copied().unzip();
-            let first = first.unwrap_or(status.visible_seq);
-            self.seen.insert(tablet.id, (first, status.visible_seq));
-            let commits = status.commits.iter().flat_map(|commits| &commits.list).filter(|commit| commit.age_us <= elapsed);
+        if self.seen.is_empty() && !poll.iter().any(Answer::has_commits) {
+            return Some(poll.iter().map(|answer| answer.visible_seq).collect());
+        }
+        let polled = |answer: &Answer| {
+            let (first, previous) = self.seen.get(&answer.tablet).copied().unzip();
+            let first = first.unwrap_or(answer.visible_seq);
+            self.seen.insert(answer.tablet, (first, answer.visible_seq));
+            let commits = answer.commits.iter().flat_map(|commits| &commits.list).filter(|commit| commit.age_us <= elapsed);
             Polled { first, previous, commits: commits.copied().collect() }
         };
         lowest_seqs(&Vec::from_iter(poll.iter().map(polled)))
@@ -106,7 +131,7 @@ impl Cluster {
         }
         let request = StatusRequest { commits_within_us: LATELY.as_micros() as u64, ..StatusRequest::default() };
         let Ok(poll) = self.poll_table(table, &[KeyRange::ALL], request, Some(SERVER_POLL_TIMEOUT)).await else { return true };
-        poll.iter().filter_map(|(_, status)| status.commits.as_ref()).any(|commits| !commits.list.is_empty())
+        poll.iter().any(Answer::has_commits)
     }
 
     /// The newest versions of raw tables, taken together. A table that fails, or does not answer within `limit`, has an error.
@@ -138,8 +163,9 @@ impl Cluster {
             }
             tables.retain(|(table, _)| !found.contains_key(&table.id));
             if let Some(seqs) = search.add(&poll) {
-                found.extend(snapshots_of(&tables, poll, seqs));
-                return found;
+                let mut snapshots = snapshots_of(&tables, poll, seqs);
+                snapshots.extend(found);
+                return snapshots;
             }
             polls += 1;
         }
@@ -149,7 +175,7 @@ impl Cluster {
     }
 
     async fn poll_table(&self, table: &Table, ranges: &[KeyRange], request: StatusRequest, limit: Option<Duration>) -> Result<Poll> {
-        let poll = status_of(self, table, ranges, request);
+        let poll = status_of(self, table, ranges, request).map(poll_of);
         let Some(limit) = limit else { return poll.await };
         tokio::time::timeout(limit, poll).await.map_err(|_| Error::unavailable(format!("a tablet of '{}' does not answer", table.name)))?
     }
@@ -157,27 +183,27 @@ impl Cluster {
     /// Polls with one request for each server. Also returns the tables of which some tablet has not answered.
     async fn poll_servers<'t>(&self, tables: &[Part<'t>], request: StatusRequest) -> (Poll, Vec<Part<'t>>) {
         let (view, mut by_server) = (self.view(), BTreeMap::<_, Vec<Target>>::new());
-        let meets = |tablet: &Tablet, ranges: &[KeyRange]| ranges.iter().any(|range| range.intersect(&tablet.range).is_some());
-        let tablets: Vec<Vec<&Tablet>> = tables
-            .iter()
-            .map(|&(table, ranges)| view.tablets(table).unwrap_or_default().iter().filter(|tablet| meets(tablet, ranges)).collect())
-            .collect();
-        tablets.iter().flatten().for_each(|tablet| by_server.entry(tablet.server).or_default().push(Target::new(tablet.table, tablet.id)));
+        let mut tablets: Vec<(&[Tablet], &[KeyRange])> = Vec::with_capacity(tables.len());
+        for &(table, ranges) in tables {
+            let all = view.tablets(table).unwrap_or_default();
+            for tablet in all.iter().filter(|tablet| meets(tablet, ranges)) {
+                by_server.entry(tablet.server).or_default().push(Target::new(tablet.table, tablet.id));
+            }
+            tablets.push((all, ranges));
+        }
         if self.relaxed.is_some() || by_server.values().all(|targets| targets.len() == 1) {
             return (Poll::new(), tables.to_vec());
         }
+        let (servers, mut poll): (Vec<_>, _) =
+            (by_server.keys().copied().collect(), Poll::with_capacity(by_server.values().map(Vec::len).sum()));
         let calls: Vec<_> = by_server.into_values().map(|targets| self.poll_server(targets, request).boxed()).collect();
-        let mut answers: HashMap<_, _> =
-            join_all(calls).await.into_iter().flatten().flatten().map(|polled| (polled.tablet, polled)).collect();
-        let (mut poll, mut rest) = (Poll::new(), Vec::new());
-        for (table, tablets) in tables.iter().zip(tablets) {
-            let status = |tablet: &Tablet| {
-                let PolledTablet { visible_seq, commits, .. } = answers.remove(&tablet.id.0)?;
-                Some((tablet.clone(), StatusResponse { visible_seq, commits, ..StatusResponse::default() }))
-            };
-            match tablets.into_iter().map(status).collect::<Option<Poll>>().filter(|found| !found.is_empty()) {
-                Some(found) => poll.extend(found),
-                None => rest.push(*table),
+        let replies = join_all(calls).await;
+        let mut replies: Replies =
+            servers.into_iter().zip(replies).map(|(server, reply)| (server, reply.unwrap_or_default().into_iter().peekable())).collect();
+        let mut rest = Vec::new();
+        for (table, (all, ranges)) in tables.iter().zip(tablets) {
+            if !take_answers(all.iter().filter(|tablet| meets(tablet, ranges)), &mut replies, &mut poll) {
+                rest.push(*table);
             }
         }
         (poll, rest)
@@ -190,12 +216,69 @@ impl Cluster {
     }
 }
 
+fn poll_of(statuses: Result<Vec<(Tablet, StatusResponse)>>) -> Result<Poll> {
+    Ok(statuses?.into_iter().map(Answer::of_status).collect())
+}
+
+fn meets(tablet: &Tablet, ranges: &[KeyRange]) -> bool {
+    // `covers` clones no keys.
+    ranges.iter().any(|range| range.covers(&tablet.range) || range.intersect(&tablet.range).is_some())
+}
+
+/// Moves the answers of one table's tablets into `poll` if all of them have answered, and returns whether they have.
+fn take_answers<'t>(tablets: impl Iterator<Item = &'t Tablet>, replies: &mut Replies, poll: &mut Poll) -> bool {
+    let (start, mut is_complete) = (poll.len(), true);
+    for tablet in tablets {
+        match replies.get_mut(&tablet.server).and_then(|reply| reply.next_if(|polled| polled.tablet == tablet.id.0)) {
+            Some(PolledTablet { visible_seq, commits, .. }) => {
+                poll.push(Answer { table: tablet.table, tablet: tablet.id, range: tablet.range.clone(), visible_seq, commits });
+            }
+            None => is_complete = false,
+        }
+    }
+    if !is_complete {
+        poll.truncate(start);
+    }
+    poll.len() > start
+}
+
 fn snapshots_of(tables: &[Part<'_>], poll: Poll, seqs: Vec<u64>) -> Snapshots {
-    let mut parts: BTreeMap<_, _> = tables.iter().map(|(table, _)| (table.id, (Vec::new(), Duration::MAX))).collect();
-    for ((tablet, status), seq) in poll.into_iter().zip(seqs) {
-        let Some((entries, quiet)) = parts.get_mut(&tablet.table) else { continue };
-        entries.push((status.range.map_or(tablet.range, Into::into), Seq(seq)));
-        *quiet = status.commits.as_ref().map_or(Duration::MAX, RecentCommits::quiet).min(*quiet);
+    let mut parts: BTreeMap<_, _> = tables.iter().map(|(table, _)| (table.id, (Vec::with_capacity(1), Duration::MAX))).collect();
+    for (answer, seq) in poll.into_iter().zip(seqs) {
+        let Some((entries, quiet)) = parts.get_mut(&answer.table) else { continue };
+        entries.push((answer.range, Seq(seq)));
+        *quiet = answer.commits.as_ref().map_or(Duration::MAX, RecentCommits::quiet).min(*quiet);
     }
     parts.into_iter().map(|(table, (entries, quiet))| (table, Ok(Snapshot { version: VersionMap::from_ranges(entries), quiet }))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::ids::Epoch;
+    use protocol::rpc::tablet::RecentCommit;
+
+    #[test]
+    fn a_table_with_a_missing_answer_leaves_the_answers_of_later_tables_in_place() {
+        let tablet = |id| Tablet { id: TabletId(id), table: TableId(1), range: KeyRange::ALL, epoch: Epoch(1), server: None, open: true };
+        let reply = Vec::from([1, 3, 4].map(|tablet| PolledTablet { tablet, visible_seq: 10 * tablet, commits: None }));
+        let (mut replies, mut poll) = (Replies::from([(None, reply.into_iter().peekable())]), Poll::new());
+        assert!(!take_answers([1, 2, 3].map(tablet).iter(), &mut replies, &mut poll));
+        assert!(!take_answers(std::iter::empty(), &mut replies, &mut poll));
+        assert!(take_answers([tablet(4)].iter(), &mut replies, &mut poll));
+        assert_eq!(Vec::from_iter(poll.iter().map(|answer| answer.visible_seq)), [40]);
+    }
+
+    #[test]
+    fn only_a_first_poll_without_commits_is_taken_as_it_is() {
+        let answer = |tablet: u64, visible_seq: u64, list: Vec<RecentCommit>| {
+            let commits = Some(RecentCommits { list, complete_us: u64::MAX });
+            Answer { table: TableId(tablet), tablet: TabletId(tablet), range: KeyRange::ALL, visible_seq, commits }
+        };
+        let commit = |seq| vec![RecentCommit { id: 9, seq, age_us: 0 }];
+        assert_eq!(Search::new().add(&vec![answer(1, 5, Vec::new()), answer(2, 7, Vec::new())]), Some(vec![5, 7]));
+        let mut search = Search::new();
+        assert_eq!(search.add(&vec![answer(1, 5, commit(5)), answer(2, 7, Vec::new())]), None);
+        assert_eq!(search.add(&vec![answer(1, 6, commit(5)), answer(2, 9, commit(8))]), Some(vec![5, 8]));
+    }
 }

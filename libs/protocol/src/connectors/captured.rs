@@ -9,6 +9,7 @@ use common::schema::{Column, Table};
 use common::time::Micros;
 use common::version::VersionMap;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// The part of a source's state that holds the commit time of its published checkpoint.
 pub const WATERMARK: &str = "watermark";
@@ -35,6 +36,14 @@ impl Owner {
     #[must_use]
     pub fn of(catalog: &Catalog, table: &str) -> Option<Self> {
         (!catalog.records.is_empty()).then(|| catalog.record(&Self::key(table))?.parse().ok())?
+    }
+
+    /// The names of all captured tables. For many tables, this is cheaper than [`Self::of`] for each.
+    #[must_use]
+    pub fn tables(catalog: &Catalog) -> BTreeSet<String> {
+        let prefix = Self::key("");
+        let owners = catalog.records_under(&prefix).filter(|record| record.parse::<Self>().is_ok());
+        owners.filter_map(|record| record.key.strip_prefix(prefix.as_str())).map(str::to_owned).collect()
     }
 
     /// The key of its source's watermark.

@@ -167,7 +167,9 @@ impl Scheduler {
     pub(super) fn note_progress(&mut self, tick: &Tick) {
         let (mut followed, mut exact) = (HashMap::new(), HashMap::new());
         let has_work = |decision: &Decision| !(decision.due.is_empty() && decision.blocked.is_empty() && decision.awaited.is_empty());
-        for decision in self.decider.decisions().filter(|d| d.is_behind || has_work(d) || self.running.contains_key(&d.table)) {
+        let is_behind = |decision: &&Decision| decision.is_behind || has_work(decision);
+        let running = self.running.keys().filter_map(|name| self.decider.of(name)).filter(|decision| !is_behind(decision));
+        for decision in self.decider.decisions().filter(is_behind).chain(running) {
             let Some(table) = tick.catalog.definition(&decision.table).map(|definition| definition.table) else { continue };
             let last = |counts: &dyn Fn(&Contents) -> bool| {
                 let span = tick.catalog.cuts.history(Track::Rows(table), OPEN).find(|span| counts(&span.contents))?;

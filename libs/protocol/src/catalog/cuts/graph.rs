@@ -5,19 +5,27 @@ use common::ids::TableId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The tables that depend directly on each track.
-pub(super) struct Readers(BTreeMap<Track, Vec<TableId>>);
+pub(super) struct Readers {
+    /// Sorted, with one entry for each reader of a track.
+    tracks: Vec<Track>,
+    /// The reader of each of those entries.
+    tables: Vec<TableId>,
+}
 
 impl Readers {
     pub(super) fn of(cuts: &Cuts) -> Self {
-        let mut readers = BTreeMap::<Track, Vec<TableId>>::new();
+        let mut edges: Vec<(Track, TableId)> = Vec::with_capacity(cuts.nodes.len());
         for node in cuts.nodes.values() {
-            node.tracks().for_each(|track| readers.entry(track).or_default().push(node.table));
+            edges.extend(node.tracks().map(|track| (track, node.table)));
         }
-        Self(readers)
+        // The stable sort is linear in the long runs that are already in order.
+        edges.sort_by_key(|(track, _)| *track);
+        let (tracks, tables) = edges.into_iter().unzip();
+        Self { tracks, tables }
     }
 
     pub(super) fn direct(&self, track: Track) -> &[TableId] {
-        self.0.get(&track).map(Vec::as_slice).unwrap_or_default()
+        &self.tables[self.tracks.partition_point(|other| *other < track)..self.tracks.partition_point(|other| *other <= track)]
     }
 }
 

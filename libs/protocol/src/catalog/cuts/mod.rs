@@ -229,9 +229,17 @@ impl Cuts {
     /// Whether the newest cut includes this version of a raw table.
     #[must_use]
     pub fn includes(&self, table: TableId, version: &VersionMap) -> bool {
-        let known = self.last(Track::Rows(table)).map(|span| &span.contents.version);
-        // A captured table has the empty version until its first snapshot is published.
-        known.is_some_and(|known| known == version || !(known.is_empty() || known.is_behind(version)))
+        self.last(Track::Rows(table)).is_some_and(|span| span.includes(version))
+    }
+
+    /// Removes the versions that the newest cut [includes](Self::includes), with one pass over the spans for all tables.
+    pub fn remove_included(&self, versions: &mut Vec<(TableId, VersionMap)>) {
+        let spans: Vec<(Track, &Arc<Span>)> = self.spans.iter().map(|((track, _), span)| (*track, span)).collect();
+        versions.retain(|(table, version)| {
+            let rows = Track::Rows(*table);
+            let last = spans[..spans.partition_point(|(track, _)| *track <= rows)].last();
+            !last.is_some_and(|(track, span)| *track == rows && span.includes(version))
+        });
     }
 
     /// The latest time at which a derived table equalled its SQL. That is `now` if no change is on its way to it.
@@ -252,10 +260,35 @@ impl Cuts {
     }
 }
 
+impl Span {
+    fn includes(&self, version: &VersionMap) -> bool {
+        let known = &self.contents.version;
+        // A captured table has the empty version until its first snapshot is published.
+        known == version || !(known.is_empty() || known.is_behind(version))
+    }
+}
+
 impl Keyed for Span {
     type Key = (Track, CutId);
 
     fn key(&self) -> Self::Key {
         (self.track, self.from)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_version_is_included_by_the_last_span_of_its_own_table() {
+        let (mut cuts, version) = (Cuts::default(), |seq| VersionMap::whole(Seq(seq)));
+        for (table, from, until, seq) in [(2, 1, 2, 3), (2, 2, OPEN, 5), (4, 1, OPEN, 9)] {
+            let contents = Contents { version: version(seq), ..Contents::default() };
+            cuts.put(Span { track: Track::Rows(TableId(table)), from, until, contents, time: None, replaced_at: None });
+        }
+        let mut versions = Vec::from([(4, 9), (1, 1), (2, 4), (2, 6), (3, 1), (5, 1)].map(|(table, seq)| (TableId(table), version(seq))));
+        cuts.remove_included(&mut versions);
+        assert_eq!(versions, [(1, 1), (2, 6), (3, 1), (5, 1)].map(|(table, seq)| (TableId(table), version(seq))));
     }
 }
