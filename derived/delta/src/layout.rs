@@ -18,7 +18,7 @@ pub enum Layout {
     Basic,
     /// Also first values, variances and sums of intervals. It suits tables with windows, whose state must be by group.
     Groups,
-    /// Also the edges of partitions, and rows by computed keys.
+    /// Also the edges of partitions, rows by computed keys, and the groups of a stream below its join.
     Full,
 }
 

@@ -9,13 +9,14 @@ use crate::eval::{linear, ticks};
 use crate::inputs::{Access, AccessPaths, Inputs, Path};
 use crate::layout::{self, Layout};
 use crate::lower::lower;
-use crate::prepare::prepare;
+use crate::prepare::{Stream, prepare};
 use crate::probe::Probe;
 use crate::rows::pick;
 use crate::state::{self, StateEdits, StateReader};
 use crate::tree::{Edge, Operator, Tree, Window};
 use crate::upstream::Upstream;
 use crate::weighted::Weighted;
+use common::schema::Table;
 use common::time::Micros;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
@@ -104,7 +105,30 @@ impl DeltaPlan {
     /// # Errors
     /// The reason why the query can only be recomputed.
     pub fn of(optimized: &LogicalPlan, session: &SessionState, layout: Layout) -> Result<Self, Unsupported> {
-        let mut tree = lower(prepare(optimized.clone(), session)?, session)?;
+        Self::of_streams(optimized, session, layout, &[])
+    }
+
+    /// As [`Self::of`], with the schemas of the input tables. Their keys and event times decide which aggregates move below a join.
+    ///
+    /// # Errors
+    /// As [`Self::of`].
+    pub fn of_inputs<'t>(
+        optimized: &LogicalPlan,
+        session: &SessionState,
+        layout: Layout,
+        inputs: impl IntoIterator<Item = &'t Table>,
+    ) -> Result<Self, Unsupported> {
+        Self::of_streams(optimized, session, layout, &inputs.into_iter().filter_map(Stream::of).collect::<Vec<_>>())
+    }
+
+    pub(crate) fn of_streams(
+        optimized: &LogicalPlan,
+        session: &SessionState,
+        layout: Layout,
+        streams: &[Stream],
+    ) -> Result<Self, Unsupported> {
+        let streams = if layout == Layout::Full { streams } else { &[] };
+        let mut tree = lower(prepare(optimized.clone(), session, streams)?, session)?;
         layout::choose(&mut tree, layout);
         let mut plan = Self { tree, stamp: 0, result_lookup: None };
         plan.stamp = xxh3_64(format!("{RULES_VERSION} {} {plan:#}", state::FORMAT_VERSION).as_bytes());

@@ -7,11 +7,13 @@
 //! - `aggregates` and `windows` make each call independent of the order in which rows arrive.
 //! - `subqueries` rewrites `NOT IN` and uncorrelated `EXISTS`, and moves scalar subqueries out of aggregates.
 //! - `clock` leaves the clock only in filters and projections.
+//! - `eager_aggregation` aggregates a stream below its join.
 //! - `build` has the constructors that they share.
 
 mod aggregates;
 mod build;
 mod clock;
+mod eager_aggregation;
 mod limits;
 mod subqueries;
 mod windows;
@@ -21,13 +23,14 @@ use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Result, TableReference};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{Expr, GroupingSet, LogicalPlan};
+pub(crate) use eager_aggregation::Stream;
 use sql_dialect::SqlVersion;
 use sql_dialect::plan_traversal::PlanNode;
 
 /// A rebuild reads the input of an aggregate once for each grouping set. This is a `CUBE` of four columns.
 const MAX_GROUPING_SETS: usize = 16;
 
-pub(crate) fn prepare(plan: LogicalPlan, session: &SessionState) -> Result<LogicalPlan> {
+pub(crate) fn prepare(plan: LogicalPlan, session: &SessionState, streams: &[Stream]) -> Result<LogicalPlan> {
     let version = SqlVersion::of(session.config_options());
     if version.is_v1() {
         return Err(Unsupported::new("its SQL version is 1").into());
@@ -38,6 +41,8 @@ pub(crate) fn prepare(plan: LogicalPlan, session: &SessionState) -> Result<Logic
     }
     let plan = number_table_functions(plan)?;
     let plan = plan.transform_plans_down(limits::count_without_limit)?.data;
+    // It precedes the expansion of grouping sets, each of which would store its own partial groups.
+    let plan = plan.transform_plans_up(|node| Ok(eager_aggregation::rewrite(node, streams, session)))?.data;
     let plan = plan.transform_plans_up(expand_grouping_sets)?.data;
     let plan = plan.transform_plans_up(subqueries::rewrite)?.data;
     let plan = plan.transform_plans_up(clock::isolate)?.data;

@@ -3,6 +3,7 @@
 use crate::ClockMove;
 use crate::error::Result;
 use crate::inputs::{Access, AccessPaths, Inputs, Lookup, Path};
+use crate::prepare::Stream;
 use crate::probe::Probe;
 use crate::rows::{Encoded, pick, take_rows};
 use crate::spans::Spans;
@@ -90,6 +91,7 @@ pub(super) struct Database {
     tables: BTreeMap<String, Arc<Table>>,
     /// Tables with the columns of an index.
     pub indexes: BTreeSet<(String, Vec<String>)>,
+    pub streams: Vec<Stream>,
     /// The number of distinct values of some columns of a table, as it was when first asked for.
     statistics: Mutex<BTreeMap<(String, Vec<String>), usize>>,
     examined: AtomicU64,
@@ -110,8 +112,8 @@ impl Database {
         catalog.register_schema("d", dataset.clone()).unwrap();
         session.catalog_list().register_catalog(session.config_options().catalog.default_catalog.clone(), Arc::new(catalog));
         session.mark_start_execution();
-        let (clock, tables, indexes, statistics, examined) = Default::default();
-        Self { session, clock, dataset, tables, indexes, statistics, examined }
+        let (clock, tables, indexes, streams, statistics, examined) = Default::default();
+        Self { session, clock, dataset, tables, indexes, streams, statistics, examined }
     }
 
     /// Adds the table `d.name`. The columns of its key are not nullable.
@@ -128,6 +130,12 @@ impl Database {
     pub async fn create(&mut self, name: &str, key: &[&str], sql: &str) {
         let rows = self.query(sql).await;
         self.add(name, key, rows);
+    }
+
+    /// Gives `d.name` an event time, or without one a retention.
+    pub fn mark_stream(&mut self, name: &str, time_column: Option<&str>) {
+        let table = format!("d.{name}");
+        self.streams.push(Stream { key: self.tables[&table].key.clone(), table, time_column: time_column.map(str::to_owned) });
     }
 
     /// Replaces the rows of the new version.

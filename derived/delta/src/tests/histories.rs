@@ -102,9 +102,10 @@ pub(super) fn is_long() -> bool {
     std::env::var("STELE_TEST_LONG").is_ok_and(|value| value == "1")
 }
 
-/// Maintains each query with its seed, and then reports all that have failed.
+/// Maintains each query with its seed, and then reports all that have failed. `d.a` is a stream.
 pub(super) async fn maintain_all(queries: impl IntoIterator<Item = (String, u64)>, steps: usize) {
     let (mut database, mut failed) = (database(), Vec::new());
+    database.mark_stream("a", None);
     for (sql, seed) in queries {
         if std::panic::AssertUnwindSafe(maintain(&mut database, &sql, seed, steps)).catch_unwind().await.is_err() {
             failed.push(sql);

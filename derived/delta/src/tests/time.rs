@@ -92,6 +92,7 @@ async fn follow(queries: &[&str]) {
     let seed = std::env::var("PROPTEST_RNG_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
     println!("PROPTEST_RNG_SEED={seed}");
     let (mut world, mut views) = (World::new(150, seed).await, Vec::new());
+    world.database.mark_stream("events", Some("at"));
     for sql in queries {
         views.push(View::build(&world.database, sql, true).await);
     }
@@ -105,6 +106,16 @@ async fn follow(queries: &[&str]) {
             }
         }
     }
+}
+
+#[tokio::test]
+async fn an_aggregate_below_a_join_follows_the_clock() {
+    follow(&[
+        "select c, date_trunc('hour', at), count(*), max(id) from d.events e join d.users s on s.u = e.v
+            where at > now() - interval '2 days' group by 1, 2",
+        "select c, at::date, sum(v) from d.events e left join d.users s on s.u = e.v group by 1, 2",
+    ])
+    .await;
 }
 
 /// Each finds its crossing rows by a range.

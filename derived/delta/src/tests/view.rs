@@ -29,7 +29,8 @@ impl View {
     pub async fn build(database: &Database, sql: &str, is_sparse: bool) -> Self {
         let sql = &without_clocks(sql, RUN_TIME);
         let written = database.optimized(sql).await;
-        let plan = DeltaPlan::of(&written, &database.session, Layout::Full).unwrap_or_else(|e| panic!("{sql}: {e}\n{written}"));
+        let plan = DeltaPlan::of_streams(&written, &database.session, Layout::Full, &database.streams);
+        let plan = plan.unwrap_or_else(|e| panic!("{sql}: {e}\n{written}"));
         let plan = plan.at(database.clock.to, &database.session);
         let fields = written.schema().fields().iter().map(|field| Field::clone(field).with_nullable(true));
         let schema: SchemaRef = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
