@@ -136,4 +136,9 @@ fn only_the_default_threshold_of_a_table_by_entity_grows() {
     assert_eq!(gib(by_user(), None), [1, 8, 32, 512, 512]);
     assert_eq!(gib(by_user(), Some(16 << 30)), [1, 16, 16, 16, 16]);
     assert_eq!(gib(serde_json::json!([{"at": "timestamp"}]), None), [1, 8, 8, 8, 8]);
+    let without_time_column = |key| {
+        let spec = serde_json::from_value(serde_json::json!({"name": "raw.events", "key": key})).unwrap();
+        split_bytes(&Table::create(TableId(1), TableKind::Raw, spec).unwrap(), 1024, None) >> 30
+    };
+    assert_eq!([by_user(), serde_json::json!([{"id": "int64"}])].map(without_time_column), [512, 8]);
 }
