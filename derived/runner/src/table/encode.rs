@@ -18,7 +18,7 @@ pub use tie_break::{has_tie_break, with_ordinal};
 use crate::run_spec::RunSpec;
 use arrow::array::RecordBatch;
 use bytes::Bytes;
-use cluster_client::rows::key_hash::ROW_HASH_BYTES;
+use cluster_client::rows::key_hash::{ROW_HASH_BYTES, sha256};
 use common::edit::EditCell;
 use common::ids::{FamilyId, RunId};
 use common::key::{PartCodec, check_key};
@@ -28,7 +28,6 @@ use common::value::{Value, ValueType};
 use common::{Error, Result};
 use derived::artifact::OutputWindow;
 use output::hash_of;
-use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 
 /// Bytes of a row's hash in its tie-break part: among 2^32 rows of one key, two different ones meet with a chance of 2^-64.
@@ -59,7 +58,8 @@ pub struct Encoder<'a> {
     cells: Vec<u8>,
     /// The input of a hash.
     hashed: Vec<u8>,
-    /// How many rows had the same visible key and the same values: the next one's ordinal. `None` if all get 0.
+    tie: Vec<u8>,
+    /// The last ordinal of the rows with the same visible key and the same values. `None` if all get 0.
     equals: Option<HashMap<[u8; TIE_HASH_BYTES], u32>>,
     /// Encoded unique key → number of its row.
     seen: HashMap<Vec<u8>, usize>,
@@ -84,6 +84,7 @@ impl<'a> Encoder<'a> {
             key,
             cells: Vec::new(),
             hashed: Vec::new(),
+            tie: Vec::new(),
             equals,
             seen,
             run: None,
@@ -158,42 +159,40 @@ impl<'a> Encoder<'a> {
         columns.pack_cells(self.table, row, &mut self.cells);
         self.key.truncate(self.prefix);
         for (part, column) in self.table.key.iter().zip(&columns.key) {
-            let value = match (column, &part.role) {
-                (Some(column), _) => column.value(row),
-                (None, PartRole::Salt(salt)) => Some(columns.bucket(self.table, salt, row)?),
-                (None, _) => Some(self.tie_break(&columns.layout, row)),
+            let encoded = match (column, &part.role) {
+                (Some(column), _) => part.codec.encode(column.value(row).as_ref(), &mut self.key),
+                (None, PartRole::Salt(salt)) => part.codec.encode(Some(&columns.bucket(self.table, salt, row)?), &mut self.key),
+                (None, _) => {
+                    self.tie_break(&columns.layout, row);
+                    part.codec.encode_cell(Some(&self.tie), &mut self.key)
+                }
             };
-            part.codec.encode(value.as_ref(), &mut self.key).map_err(|e| e.context(format!("key part '{}'", part.name)))?;
+            encoded.map_err(|e| e.context(format!("key part '{}'", part.name)))?;
         }
         check_key(&self.key)?;
         self.output.push(OutputRow { key: &self.key, cells: &self.cells, time });
         Ok(())
     }
 
-    /// The hidden part that tells equal keys apart: the [`KeyHash`] if there is a layout, what the row holds, and its number among equal
-    /// rows.
-    fn tie_break(&mut self, layout: &[TypedColumn], row: usize) -> Value {
-        let mut identity =
-            Sha256::new().chain_update(&self.key).chain_update(hash_of(EditCell::unpack(&self.cells).flatten(), &mut self.hashed));
-        self.run.iter().for_each(|run| identity.update(run.0.to_be_bytes()));
-        let mut hash = [0; TIE_HASH_BYTES];
-        hash.copy_from_slice(&identity.finalize()[..TIE_HASH_BYTES]);
-        let (key_hash, length) = match layout {
-            [] => (None, TIE_HASH_BYTES),
-            _ => (Some(hash_of_row(layout, row)), ROW_HASH_BYTES),
-        };
-        let start = key_hash.as_ref().map_or(&[][..], |hash| &hash.0[..]);
-        let mut tie = [start, &hash[..length], &0_u32.to_be_bytes()[..]].concat();
-        if key_hash.is_some() {
+    /// Sets `tie` to the hidden part that tells equal keys apart: the [`KeyHash`] if there is a layout, what the row holds, and its number
+    /// among equal rows.
+    fn tie_break(&mut self, layout: &[TypedColumn], row: usize) {
+        let cells = hash_of(EditCell::unpack(&self.cells).flatten(), &mut self.hashed);
+        self.hashed.clone_from(&self.key);
+        self.hashed.extend_from_slice(&cells);
+        self.run.iter().for_each(|run| self.hashed.extend_from_slice(&run.0.to_be_bytes()));
+        let mut hash: [u8; TIE_HASH_BYTES] = sha256(&self.hashed);
+        self.tie.clear();
+        if layout.is_empty() {
+            self.tie.extend_from_slice(&hash);
+        } else {
+            self.tie.extend_from_slice(&key_hash_of(layout, row, &mut self.hashed).0);
+            self.tie.extend_from_slice(&hash[..ROW_HASH_BYTES]);
             // Rows are numbered by what their keys have, so the numbers differ also where the shorter hashes collide.
-            hash[ROW_HASH_BYTES..].copy_from_slice(&tie[..TIE_HASH_BYTES - ROW_HASH_BYTES]);
+            hash[ROW_HASH_BYTES..].copy_from_slice(&self.tie[..TIE_HASH_BYTES - ROW_HASH_BYTES]);
         }
-        if let Some(equals) = &mut self.equals {
-            let ordinal = equals.entry(hash).or_default();
-            tie[start.len() + length..].copy_from_slice(&ordinal.to_be_bytes());
-            *ordinal += 1;
-        }
-        Value::Bytes(tie.into())
+        let ordinal = self.equals.as_mut().map_or(0, |equals| *equals.entry(hash).and_modify(|last| *last += 1).or_default());
+        self.tie.extend_from_slice(&ordinal.to_be_bytes());
     }
 
     fn check_unique(&mut self, columns: &Columns, row: usize) -> Result<()> {
@@ -344,7 +343,13 @@ pub fn type_of(table: &Table, name: &str) -> Result<ValueType> {
 /// The hash of the inferred key of one row.
 #[must_use]
 pub fn hash_of_row(columns: &[TypedColumn], row: usize) -> KeyHash {
-    KeyHash::of_cells(columns.iter().map(|column| column.cell(row, &mut [0; 8]).map(|cell| cell.to_vec())))
+    key_hash_of(columns, row, &mut Vec::with_capacity(64))
+}
+
+fn key_hash_of(columns: &[TypedColumn], row: usize, scratch: &mut Vec<u8>) -> KeyHash {
+    scratch.clear();
+    columns.iter().for_each(|column| KeyHash::append(column.cell(row, &mut [0; 8]).as_deref(), scratch));
+    KeyHash(sha256(scratch))
 }
 
 #[cfg(test)]

@@ -13,10 +13,17 @@ use common::key::KeyRange;
 use common::schema::{Column, Table};
 use common::value::Value;
 use protocol::catalog::Catalog;
-use sha2::{Digest, Sha256};
+use ring::digest::{SHA256, digest};
 
 /// The length of the row hash that follows a key hash. It only tells the few rows of one key apart.
 pub const ROW_HASH_BYTES: usize = 8;
+
+/// The first `N` bytes of a SHA-256, at most 32. On a processor without SHA instructions, `ring` takes 60% of the time of `sha2`.
+#[must_use]
+pub fn sha256<const N: usize>(bytes: &[u8]) -> [u8; N] {
+    let hash = digest(&SHA256, bytes);
+    std::array::from_fn(|at| hash.as_ref()[at])
+}
 
 /// The first 16 bytes of the SHA-256 of a key's values, as cells hold them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -25,15 +32,15 @@ pub struct KeyHash(pub [u8; 16]);
 impl KeyHash {
     /// The hash of stored cell values; `None` stands for null.
     pub fn of_cells(values: impl IntoIterator<Item = Option<impl AsRef<[u8]>>>) -> Self {
-        let mut hash = Sha256::new();
-        for value in values {
-            let value = value.as_ref().map(AsRef::as_ref);
-            hash.update(value.map_or(0, |value| value.len() as u64 + 1).to_be_bytes());
-            hash.update(value.unwrap_or_default());
-        }
-        let mut start = [0; 16];
-        start.copy_from_slice(&hash.finalize()[..16]);
-        Self(start)
+        let mut input = Vec::with_capacity(64);
+        values.into_iter().for_each(|value| Self::append(value.as_ref().map(AsRef::as_ref), &mut input));
+        Self(sha256(&input))
+    }
+
+    /// Appends one value to the bytes whose [`sha256`] is the hash.
+    pub fn append(value: Option<&[u8]>, input: &mut Vec<u8>) {
+        input.extend_from_slice(&value.map_or(0, |value| value.len() as u64 + 1).to_be_bytes());
+        input.extend_from_slice(value.unwrap_or_default());
     }
 
     /// The hash of values that have the types of the key's columns.

@@ -1,11 +1,11 @@
 //! The output buffer of a run: row keys and packed cells in their stored form, in one allocation.
 
 use bytes::Bytes;
+use cluster_client::rows::key_hash::sha256;
 use common::Result;
 use common::edit::EditCell;
 use common::ids::FamilyId;
 use common::time::Micros;
-use sha2::{Digest, Sha256};
 
 /// The cap on the per-row size estimate when reserving space. Larger rows are not assumed to be typical.
 const MAX_ESTIMATED_ROW_BYTES: usize = 256;
@@ -50,7 +50,7 @@ pub(super) fn hash_of<'a>(cells: impl IntoIterator<Item = EditCell<'a>>, scratch
             scratch.extend_from_slice(bytes);
         }
     }
-    Sha256::digest(&scratch[..]).into()
+    sha256(scratch)
 }
 
 /// One row of an [`Output`].
