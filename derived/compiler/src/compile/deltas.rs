@@ -40,7 +40,7 @@ pub(super) fn analyze(planner: &Planner, artifact: &Artifact, inputs: &[&Table])
     let clocked = artifact.uses_run_time.then(|| planner.with_clock(&query.sql));
     let (sql, planner) = clocked.as_ref().map_or((&query.sql, planner), |(sql, planner)| (sql, planner));
     let optimized = planner.optimized(&planner.plan(&planner.read(sql, some_window.is_some())?)?)?;
-    Ok(match DeltaPlan::of(&optimized, planner.session(), artifact.state_layout()) {
+    Ok(match DeltaPlan::of_inputs(&optimized, planner.session(), artifact.state_layout(), inputs.iter().copied()) {
         Ok(plan) => {
             let lookups = plan.lookups(&RowKeys(inputs)).into_iter();
             DeltaSupport::Possible(lookups.map(|index| InputLookup { table: index.table, columns: index.columns }).collect())

@@ -80,7 +80,7 @@ impl DeltaPlans {
             optimized => optimized?,
         };
         let laid_out = |layout| -> Planned {
-            let plan = DeltaPlan::of(&optimized, session, layout)?
+            let plan = DeltaPlan::of_inputs(&optimized, session, layout, work.inputs.iter().map(|input| input.table.as_ref()))?
                 .with_result_lookup(routine_lookup(&work.artifact, optimized.schema().as_arrow()));
             Ok(Arc::new(match (RunWindows::of(work, lookback), work.run_time) {
                 (Some(windows), _) => windows.plan(plan, work),
