@@ -4,7 +4,8 @@
 set -euo pipefail
 
 all_parts=(
-  whole-job history-cost nexmark cuts incremental-{ordinary,tpch,rewrite} events tpcds tpch-{float,decimal} copy latency rows small-reads pgbench transactions
+  whole-job{,-sustained,-puts,-idle,-gateways}
+  history-cost nexmark cuts incremental-{ordinary,tpch,rewrite} events tpcds tpch-{float,decimal} copy latency rows small-reads pgbench transactions
   cassandra weeks remote-weeks history runs spills tablet-puts growth wal wal-{object,spike} partitions backups connectors metrics
 )
 
@@ -149,7 +150,10 @@ run_part() {
     incremental-rewrite) clients; script incremental --parts tpch --scale 0.2 --changes all ;;
     incremental-ordinary) clients; script incremental --parts ordinary ;;
     cuts) peers; script cuts ;;
-    whole-job) peers; script whole_job ;;
+    whole-job) peers; script whole_job --plot "$out/whole-job.svg" ;;
+    whole-job-sustained) peers; script whole_job --parts sustained --no-verify ;;
+    whole-job-puts) peers; store; script whole_job --parts puts --minio "$tools/minio/bin/minio" ;;
+    whole-job-idle | whole-job-gateways) peers; script whole_job --parts "${1#whole-job-}" --no-verify ;;
     history-cost) peers; script history_cost ;;
     nexmark) peers; script nexmark ;;
     wal) faults wal --seconds 15 ;;
@@ -159,6 +163,16 @@ run_part() {
     backups) script backups ;;
     *) speed "$1" ;;
   esac
+}
+
+# Counts every part that has a result in the folder, also from earlier calls.
+total_time() {
+  local part count=0 seconds=0 pattern='after ([0-9]+) s, and ([0-9]+) s of set-up$'
+  for part in "${all_parts[@]}"; do
+    [[ -f "$out/$part.md" && "$(tail -1 "$out/$part.md")" =~ $pattern ]] || continue
+    count=$((count + 1)) seconds=$((seconds + BASH_REMATCH[1] + BASH_REMATCH[2]))
+  done
+  printf '\n%d of %d parts are recorded. They took %d min %d s, with set-up.\n' "$count" ${#all_parts[@]} $((seconds / 60)) $((seconds % 60))
 }
 
 pin_binary
@@ -190,4 +204,5 @@ for part in "${parts[@]}"; do
   printf '%-24s%s\n' "$part" "$result"
   [[ "$result" == 'Exit code 0 '* ]] || failed=1
 done
+total_time
 exit "$failed"

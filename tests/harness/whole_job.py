@@ -30,7 +30,9 @@ ON_THE_STREAM = ["visitor_days", "section_hours", "latest", "visits", "recent"]
 LEAVES = ["section_hours", "daily", "profiles"]
 
 
-def tables(options: str = f"time_column = ts, retention = '{3 * HISTORY_DAYS} days'") -> str:
+def tables(
+    options: str = f"time_column = ts, retention = '{3 * HISTORY_DAYS} days'",
+) -> str:
     """The statements that create the inputs. `options` are those of the stream's table."""
     return f"""
         create table hits (visitor bigint, ts timestamptz, id bigint, page bigint, millis bigint, primary key (visitor, ts desc, id))
@@ -46,21 +48,67 @@ class Runs:
     rows_read: int
 
 
-class Job:
-    def __init__(self, server: Process, history: int) -> None:
-        """Loads `history` rows, and creates the views."""
-        self.server, self.visitors, self.written = server, history // ROWS_PER_VISITOR, 0
-        self.random = random.Random(history)
+class Dag:
+    def __init__(self, server: Process) -> None:
+        """Creates the inputs, with an empty stream."""
+        self.server = server
         self.sql = self.connect()
         self.sql.execute(tables())
-        now = time.time()
-        for first in range(0, history, BATCH_ROWS):
-            self.write([now - HISTORY_DAYS * DAY_SECONDS * (1 - n / history) for n in range(first, min(history, first + BATCH_ROWS))])
+
+    def connect(self) -> Any:
+        return psycopg.connect(
+            host="127.0.0.1",
+            port=self.server.pg_port,
+            user="stele",
+            password=self.server.rest.token,
+            autocommit=True,
+        )
+
+    def create_views(self) -> None:
         for name, query in VIEWS.items():
             self.sql.execute(f"create materialized view {name} as {query}")
 
-    def connect(self) -> Any:
-        return psycopg.connect(host="127.0.0.1", port=self.server.pg_port, user="stele", password=self.server.rest.token, autocommit=True)
+    def refresh(self) -> None:
+        for name in LEAVES:
+            self.sql.execute(f"refresh materialized view {name}")
+
+    def runs(self, since: float) -> dict[str, Runs]:
+        query = """select split_part(table_name, '.', 2), count(*), count(*) filter (where path like 'delta%%'), sum(rows_in)
+            from system.runs where started_at >= %s group by 1"""
+        return {
+            name: Runs(*map(int, counts))
+            for name, *counts in self.sql.execute(
+                query, [datetime.fromtimestamp(since, UTC)]
+            )
+        }
+
+    def wrong_views(self) -> list[str]:
+        """The views that differ from their SQL, at the versions and times for which their rows stand."""
+        return [
+            name
+            for name in VIEWS
+            if self.server.rest.post(
+                f"/v1/derived/public.{name}/verify?recompute=true"
+            )["state"]
+            != "sound"
+        ]
+
+
+class Job(Dag):
+    def __init__(self, server: Process, history: int) -> None:
+        """Loads `history` rows, and creates the views."""
+        super().__init__(server)
+        self.visitors, self.written = history // ROWS_PER_VISITOR, 0
+        self.random = random.Random(history)
+        now = time.time()
+        for first in range(0, history, BATCH_ROWS):
+            self.write(
+                [
+                    now - HISTORY_DAYS * DAY_SECONDS * (1 - n / history)
+                    for n in range(first, min(history, first + BATCH_ROWS))
+                ]
+            )
+        self.create_views()
 
     def write(self, times: list[float]) -> None:
         """One row at each time. A tenth of them are of one hot visitor."""
@@ -76,16 +124,3 @@ class Job:
         ]
         self.written += len(rows)
         self.server.rest.ingest("public.hits", rows)
-
-    def refresh(self) -> None:
-        for name in LEAVES:
-            self.sql.execute(f"refresh materialized view {name}")
-
-    def runs(self, since: float) -> dict[str, Runs]:
-        query = """select split_part(table_name, '.', 2), count(*), count(*) filter (where path like 'delta%%'), sum(rows_in)
-            from system.runs where started_at >= %s group by 1"""
-        return {name: Runs(*map(int, counts)) for name, *counts in self.sql.execute(query, [datetime.fromtimestamp(since, UTC)])}
-
-    def wrong_views(self) -> list[str]:
-        """The views that differ from their SQL, at the versions and times for which their rows stand."""
-        return [name for name in VIEWS if self.server.rest.post(f"/v1/derived/public.{name}/verify?recompute=true")["state"] != "sound"]
