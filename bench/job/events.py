@@ -24,10 +24,7 @@ class Events:
         self.visitors = max(1, history // ROWS_PER_VISITOR)
         self._history, self._random = history, random.Random(history)
         draw = self._random.randrange
-        self._values = [
-            f'{n:05d},"page":{draw(100)},"millis":{draw(9000)},'
-            for n in range(MAX_BATCH_ROWS)
-        ]
+        self._values = [f'{n:05d},"page":{draw(100)},"millis":{draw(9000)},' for n in range(MAX_BATCH_ROWS)]
         visitors = [*range(self.visitors)] * math.ceil(MAX_BATCH_ROWS / self.visitors)
         visitors += [0] * round(len(visitors) * HOT_SHARE / (1 - HOT_SHARE))
         self._random.shuffle(visitors)
@@ -41,26 +38,14 @@ class Events:
     def history(self) -> Iterator[str]:
         """Batches of the events before the present minute, oldest first. Their numbers start at 0."""
         # Events are spread over their minute, so that they leave the rolling windows one by one.
-        seconds = [
-            f'{self._random.uniform(0, 59.999):09.6f}Z"}}\n'
-            for _ in range(MAX_BATCH_ROWS)
-        ]
+        seconds = [f'{self._random.uniform(0, 59.999):09.6f}Z"}}\n' for _ in range(MAX_BATCH_ROWS)]
         start, batch, batch_start = time.time() - HISTORY_MINUTES * 60, [], 0
         for minute in range(HISTORY_MINUTES):
-            first, end = (
-                self._history * n // HISTORY_MINUTES for n in (minute, minute + 1)
-            )
+            first, end = (self._history * n // HISTORY_MINUTES for n in (minute, minute + 1))
             if first == end:
                 continue
-            at, count = (
-                time.strftime("%Y-%m-%dT%H:%M:", time.gmtime(start + minute * 60)),
-                end - first,
-            )
-            batch.append(
-                self._render(
-                    range(first, end), [at] * count, self._slice(seconds, count)
-                )
-            )
+            at, count = (time.strftime("%Y-%m-%dT%H:%M:", time.gmtime(start + minute * 60)), end - first)
+            batch.append(self._render(range(first, end), [at] * count, self._slice(seconds, count)))
             if end - batch_start >= HISTORY_BATCH_ROWS or end == self._history:
                 yield "".join(batch)
                 batch, batch_start = [], end
@@ -72,12 +57,7 @@ class Events:
             raise ValueError(f"a batch of {count} events is too large: lower the rate")
         # JSON allows no leading zero.
         starts = [f'{{"id":{numbers.start + 1}'] * count
-        columns = [
-            starts,
-            self._slice(self._values, count),
-            self._slice(self._visitors, count),
-            *times,
-        ]
+        columns = [starts, self._slice(self._values, count), self._slice(self._visitors, count), *times]
         fragments = [""] * (count * len(columns))
         for position, column in enumerate(columns):
             fragments[position :: len(columns)] = column

@@ -20,12 +20,7 @@ SHARES = """select runner, count(distinct table_name), count(*), coalesce(sum(cp
 
 
 def add_options(add: AddOption) -> None:
-    add(
-        "--warm-up",
-        type=int,
-        default=30,
-        help="seconds for the master to learn the loads and assign the views (default: 30)",
-    )
+    add("--warm-up", type=int, default=30, help="seconds for the master to learn the loads and assign the views (default: 30)")
 
 
 def run(options: Namespace, folder: Path) -> bool:
@@ -43,9 +38,7 @@ def run(options: Namespace, folder: Path) -> bool:
         time.sleep(RUN_LOG_SECONDS)
         share = _print_shares(job, before.seconds, after.seconds)
         targets.at_most("Largest share of the views' CPU", share, MAX_SHARE, 2)
-        targets.add(
-            f"Median and worst lag at {options.rate:,} events/s, s", str(Lag.of(lags))
-        )
+        targets.add(f"Median and worst lag at {options.rate:,} events/s, s", str(Lag.of(lags)))
         targets.add("Cores of all processes", f"{used.cores:.2f}")
         targets.add("Generator's cores", f"{used.generator_cores:.3f}")
         targets.at_most("Failed `REFRESH` statements", failures(lags), 0)
@@ -56,37 +49,18 @@ def run(options: Namespace, folder: Path) -> bool:
 def _start(stack: ExitStack, options: Namespace, folder: Path) -> Workload:
     """One master, one tablet server and the gateways."""
     first = [*processes.FREE_PG_PORT, f"--name={NAMES[0]}"]
-    cluster = stack.enter_context(
-        processes.cluster(
-            options.binary,
-            folder,
-            servers=1,
-            gateway_options=first,
-            master_count=1,
-            workers=None,
-        )
-    )
+    cluster = stack.enter_context(processes.cluster(options.binary, folder, servers=1, gateway_options=first, master_count=1, workers=None))
     others = [*cluster.masters, *cluster.servers]
     for name in NAMES[1:]:
-        command = [
-            options.binary,
-            "gateway",
-            f"--masters={cluster.masters[0].address}",
-            f"--name={name}",
-        ]
-        others.append(
-            stack.enter_context(processes.Process(command, folder / f"{name}.log"))
-        )
+        command = [options.binary, "gateway", f"--masters={cluster.masters[0].address}", f"--name={name}"]
+        others.append(stack.enter_context(processes.Process(command, folder / f"{name}.log")))
     return Workload(cluster.gateway, options.history, others)
 
 
 def _print_shares(job: Workload, start: float, end: float) -> float:
     """Returns the largest share. It is NaN if no run took any CPU."""
     times = [datetime.fromtimestamp(at, UTC) for at in (start, end)]
-    found = {
-        runner: list(map(int, counts))
-        for runner, *counts in job.sql.execute(SHARES, times)
-    }
+    found = {runner: list(map(int, counts)) for runner, *counts in job.sql.execute(SHARES, times)}
     total = sum(millis for *_, millis in found.values()) or float("nan")
     header("Gateway", "Views", "Runs", "CPU, s", "Share")
     shares = []

@@ -26,12 +26,7 @@ WARM_UP_SHARE = 1 / 6
 
 
 def add_options(add: AddOption) -> None:
-    add(
-        "--views",
-        type=int,
-        default=1000,
-        help="idle materialized views (default: 1000)",
-    )
+    add("--views", type=int, default=1000, help="idle materialized views (default: 1000)")
     add("--tablets", type=int, default=1000, help="of the idle table (default: 1000)")
 
 
@@ -45,18 +40,8 @@ def run(options: Namespace, folder: Path) -> bool:
         beside = [_measure(job, rate, options.seconds) for rate in rates]
         header("Events/s", "Cores before", "Cores after", "Generator's cores")
         for rate, few, many in zip(rates, alone, beside):
-            row(
-                rate,
-                f"{few.cores:.3f}",
-                f"{many.cores:.3f}",
-                f"{many.generator_cores:.3f}",
-            )
-            targets.at_most(
-                f"{rate:,} events/s: CPU after ÷ before",
-                many.cores / few.cores,
-                MAX_RATIO,
-                2,
-            )
+            row(rate, f"{few.cores:.3f}", f"{many.cores:.3f}", f"{many.generator_cores:.3f}")
+            targets.at_most(f"{rate:,} events/s: CPU after ÷ before", many.cores / few.cores, MAX_RATIO, 2)
         job.check_results(targets, not options.no_verify)
     return targets.report()
 
@@ -81,28 +66,11 @@ def _add_idle_objects(job: Workload, views: int, tablets: int) -> None:
     rest, began = job.server.rest, time.time()
     for name in sorted({WIDE, *map(source, range(views))}):
         split_at = [[key] for key in range(1, tablets if name == WIDE else 1)]
-        rest.post(
-            "/v1/tables",
-            {
-                "name": name,
-                "key": [{"id": "int64"}],
-                "columns": {"n": "int64"},
-                "split_at": split_at,
-            },
-        )
+        rest.post("/v1/tables", {"name": name, "key": [{"id": "int64"}], "columns": {"n": "int64"}, "split_at": split_at})
     rest.wait_for_tablets(SET_UP_SECONDS)
-    definitions = [
-        {
-            "name": f"idle.v{view}",
-            "sql": f"select id, n + {view} as n from {source(view)}",
-        }
-        for view in range(views)
-    ]
+    definitions = [{"name": f"idle.v{view}", "sql": f"select id, n + {view} as n from {source(view)}"} for view in range(views)]
     for first in range(0, views, PROJECT_VIEWS):
         derived.apply(rest, definitions[first : first + PROJECT_VIEWS])
     wait_for("the first builds", are_built, SET_UP_SECONDS)
     job.wait_until_quiet()
-    print(
-        f"Added {views:,} views and a table of {tablets:,} tablets in {time.time() - began:.0f} s.\n",
-        flush=True,
-    )
+    print(f"Added {views:,} views and a table of {tablets:,} tablets in {time.time() - began:.0f} s.\n", flush=True)

@@ -95,15 +95,11 @@ class Probes:
     def refreshes(self) -> list[Future[list[Timing]]]:
         """The lag of each last view of the DAG: the time for which `REFRESH` waits."""
         statements = (f"refresh materialized view {name}" for name in LEAVES)
-        return [
-            self._time(partial(str, text), REFRESH_PAUSE_SECONDS) for text in statements
-        ]
+        return [self._time(partial(str, text), REFRESH_PAUSE_SECONDS) for text in statements]
 
     def reads(self, template: str, keys: int) -> Future[list[Timing]]:
         """Reads by a random key below `keys`."""
-        return self._time(
-            lambda: template.format(random.randrange(keys)), READ_PAUSE_SECONDS
-        )
+        return self._time(lambda: template.format(random.randrange(keys)), READ_PAUSE_SECONDS)
 
     def _time(self, statement: Callable[[], str], pause: float) -> Future[list[Timing]]:
         connection = self._connections.enter_context(self._dag.connect())

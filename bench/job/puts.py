@@ -17,20 +17,13 @@ MAX_ADDED_PUTS, MAX_ADDED_LAZY_PUTS = 5, 0.5
 LAZY_CYCLES = 2
 # Rounds start at once after a quiet time. The warm-up, a share of --seconds, leaves those out.
 WARM_UP_SHARE = 1 / 6
-PUTS = re.compile(
-    r'(?m)^stele_object_requests_total\{.*operation="(?:put|multipart|copy)".*\} (\S+)$'
-)
+PUTS = re.compile(r'(?m)^stele_object_requests_total\{.*operation="(?:put|multipart|copy)".*\} (\S+)$')
 
 
 def add_options(add: AddOption) -> None:
     add("--minio", type=Path, help="the minio binary")
     add("--store-ms", type=int, default=20, help="latency of the store (default: 20)")
-    add(
-        "--target-lag",
-        type=int,
-        default=60,
-        help=f"in seconds; its phase lasts {LAZY_CYCLES} times as long (default: 60)",
-    )
+    add("--target-lag", type=int, default=60, help=f"in seconds; its phase lasts {LAZY_CYCLES} times as long (default: 60)")
 
 
 def run(options: Namespace, folder: Path) -> bool:
@@ -40,29 +33,14 @@ def run(options: Namespace, folder: Path) -> bool:
         job.stream(options.rate, seconds)
         puts, used = _puts(job) - puts, job.usage() - before
         runs = _fewest_runs(job, before.seconds)
-        rows.append(
-            (
-                views,
-                seconds,
-                f"{puts / used.seconds:.2f}",
-                f"{used.cores:.2f}",
-                runs,
-                f"{used.generator_cores:.3f}",
-            )
-        )
+        rows.append((views, seconds, f"{puts / used.seconds:.2f}", f"{used.cores:.2f}", runs, f"{used.generator_cores:.3f}"))
         return puts / used.seconds, runs
 
     targets, lag = Targets(), f"{options.target_lag} seconds"
     rows: list[tuple[object, ...]] = []
     with (
         slow_store(options.minio, folder, options.store_ms) as variables,
-        processes.up(
-            options.binary,
-            folder,
-            *processes.FREE_PG_PORT,
-            f"--store={URL}",
-            variables=variables,
-        ) as server,
+        processes.up(options.binary, folder, *processes.FREE_PG_PORT, f"--store={URL}", variables=variables) as server,
     ):
         job = Workload(server, options.history)
         base, _ = measure("None", options.seconds)
@@ -70,30 +48,15 @@ def run(options: Namespace, folder: Path) -> bool:
         eager, eager_runs = measure("Default", options.seconds)
         # The other views follow their strictest reader.
         for name in LEAVES:
-            job.sql.execute(
-                f"alter materialized view {name} set (target_lag = '{lag}')"
-            )
-        lazy, lazy_runs = measure(
-            f"`target_lag` of {lag}", LAZY_CYCLES * options.target_lag
-        )
-        header(
-            "Views",
-            "Seconds",
-            "Puts/s",
-            "Cores",
-            "Fewest runs of a view",
-            "Generator's cores",
-        )
+            job.sql.execute(f"alter materialized view {name} set (target_lag = '{lag}')")
+        lazy, lazy_runs = measure(f"`target_lag` of {lag}", LAZY_CYCLES * options.target_lag)
+        header("Views", "Seconds", "Puts/s", "Cores", "Fewest runs of a view", "Generator's cores")
         for cells in rows:
             row(*cells)
         targets.at_most("Puts/s that the views add", eager - base, MAX_ADDED_PUTS, 2)
-        targets.at_most(
-            "The same with the `target_lag`", lazy - base, MAX_ADDED_LAZY_PUTS, 2
-        )
+        targets.at_most("The same with the `target_lag`", lazy - base, MAX_ADDED_LAZY_PUTS, 2)
         runs = min(eager_runs, lazy_runs)
-        targets.add(
-            "Fewest runs of a view in either phase", str(runs), "≥ 1", runs >= 1
-        )
+        targets.add("Fewest runs of a view in either phase", str(runs), "≥ 1", runs >= 1)
         job.check_results(targets, not options.no_verify)
     return targets.report()
 

@@ -40,18 +40,8 @@ class Point:
 
 
 def add_options(add: AddOption) -> None:
-    add(
-        "--rates",
-        type=int,
-        nargs="+",
-        default=[0, 100, 5000, 10_000, FULL_RATE],
-        help="events/s",
-    )
-    add(
-        "--plot",
-        type=Path,
-        help="an SVG file for lag and CPU against the rate; needs matplotlib",
-    )
+    add("--rates", type=int, nargs="+", default=[0, 100, 5000, 10_000, FULL_RATE], help="events/s")
+    add("--plot", type=Path, help="an SVG file for lag and CPU against the rate; needs matplotlib")
     add("--no-duckdb", action="store_true", help="do not compare with DuckDB")
 
 
@@ -76,9 +66,7 @@ def run(options: Namespace, folder: Path) -> bool:
             "Generator's cores",
         )
         points = [
-            _measure(job, rate, options.seconds, peer_seconds, targets)
-            if rate
-            else _measure_idle(job, options.seconds, targets)
+            _measure(job, rate, options.seconds, peer_seconds, targets) if rate else _measure_idle(job, options.seconds, targets)
             for rate in options.rates
         ]
         if rate := min(PAUSED_RATE, max(options.rates)):
@@ -93,10 +81,7 @@ def run(options: Namespace, folder: Path) -> bool:
 def _duckdb_seconds(job: Workload, folder: Path) -> float:
     with duckdb.connect(config={"threads": 1}) as peer:
         for table in ("hits", "pages"):
-            export, path = (
-                f"copy {table} to stdout (format csv, header)",
-                folder / table,
-            )
+            export, path = (f"copy {table} to stdout (format csv, header)", folder / table)
             with job.sql.cursor().copy(export) as rows, path.open("wb") as file:
                 file.writelines(rows)
             peer.execute(f"create table {table} as from read_csv('{path}')")
@@ -118,9 +103,7 @@ def _measure_idle(job: Workload, seconds: int, targets: Targets) -> Point:
     return Point(0, used.cores, Lag.of([]))
 
 
-def _measure(
-    job: Workload, rate: int, seconds: int, peer_seconds: float | None, targets: Targets
-) -> Point:
+def _measure(job: Workload, rate: int, seconds: int, peer_seconds: float | None, targets: Targets) -> Point:
     before = job.usage()
     with Probes(job) as probes:
         refreshes = probes.refreshes()
@@ -129,23 +112,15 @@ def _measure(
         stored_rate = rate * seconds / (time.time() - before.seconds)
     errors = int(not job.catch_up())
     used = job.usage() - before
-    lags, (view, raw) = (
-        [one.result() for one in refreshes],
-        [one.result() for one in reads],
-    )
+    lags, (view, raw) = ([one.result() for one in refreshes], [one.result() for one in reads])
     errors += failures([*lags, view, raw]) + sum(write.refusals for write in writes)
-    point, micros = (
-        Point(stored_rate, used.cores, Lag.of(lags)),
-        used.cpu * 1e6 / (rate * seconds),
-    )
+    point, micros = (Point(stored_rate, used.cores, Lag.of(lags)), used.cpu * 1e6 / (rate * seconds))
     rebuilds, _ = job.rebuilds(before.seconds)
     row(
         f"{stored_rate:,.0f}",
         f"{used.cores:.2f}",
         f"{micros:,.0f}",
-        f"{used.cores * MAX_MODERATE_LAG_SECONDS / peer_seconds:.2f}"
-        if peer_seconds
-        else "",
+        f"{used.cores * MAX_MODERATE_LAG_SECONDS / peer_seconds:.2f}" if peer_seconds else "",
         point.lag,
         rebuilds,
         f"{percentile_ms(view, 99):.1f}",
@@ -153,9 +128,7 @@ def _measure(
         f"{used.generator_cores:.3f}",
     )
     _check_load(targets, rate, point, micros)
-    targets.at_most(
-        f"{rate:,} events/s: rebuilds, refusals and errors", rebuilds + errors, 0
-    )
+    targets.at_most(f"{rate:,} events/s: rebuilds, refusals and errors", rebuilds + errors, 0)
     return point
 
 
@@ -165,9 +138,7 @@ def _check_load(targets: Targets, rate: int, point: Point, micros: float) -> Non
         targets.at_most(f"{load}: cores", point.cores, MAX_CORES[rate], 2)
     if rate >= FULL_RATE:
         targets.at_most(f"{load}: CPU per event, µs", micros, MAX_CPU_MICROS)
-        targets.at_most(
-            f"{load}: median lag, s", point.lag.median, MAX_MEDIAN_LAG_SECONDS, 1
-        )
+        targets.at_most(f"{load}: median lag, s", point.lag.median, MAX_MEDIAN_LAG_SECONDS, 1)
     limit = MAX_MODERATE_LAG_SECONDS if rate <= MODERATE_RATE else MAX_LAG_SECONDS
     targets.at_most(f"{load}: worst lag, s", point.lag.worst, limit, 1)
 
@@ -189,12 +160,7 @@ def _plot(points: list[Point], path: Path) -> None:
     figure, (lag, cpu) = pyplot.subplots(1, 2, figsize=(8, 3), layout="constrained")
     rates = [point.rate for point in points]
     lag.plot(rates, [point.lag.worst for point in points], "o-", label="worst")
-    lag.plot(
-        rates,
-        [point.lag.median for point in points],
-        "o-",
-        label="median of the slowest view",
-    )
+    lag.plot(rates, [point.lag.median for point in points], "o-", label="median of the slowest view")
     lag.legend()
     cpu.plot(rates, [point.cores for point in points], "o-")
     for axes, label in (lag, "Lag, s"), (cpu, "Cores"):

@@ -22,24 +22,13 @@ class Targets:
         self._rows: list[tuple[str, str, str]] = []
         self._are_met = True
 
-    def add(
-        self, measure: str, result: str, target: str = "", is_met: bool = True
-    ) -> None:
-        self._rows.append(
-            (measure, result, target if is_met else f"{target}: **missed**")
-        )
+    def add(self, measure: str, result: str, target: str = "", is_met: bool = True) -> None:
+        self._rows.append((measure, result, target if is_met else f"{target}: **missed**"))
         self._are_met &= is_met
 
-    def at_most(
-        self, measure: str, result: float, limit: float, digits: int = 0
-    ) -> None:
+    def at_most(self, measure: str, result: float, limit: float, digits: int = 0) -> None:
         """A result of NaN misses the target."""
-        self.add(
-            measure,
-            f"{result:,.{digits}f}",
-            f"≤ {round(limit, digits):,g}",
-            result <= limit,
-        )
+        self.add(measure, f"{result:,.{digits}f}", f"≤ {round(limit, digits):,g}", result <= limit)
 
     def report(self) -> bool:
         """Prints the table, and returns whether all targets are met."""

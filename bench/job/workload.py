@@ -31,11 +31,7 @@ class Usage:
     generator_cpu: float
 
     def __sub__(self, earlier: "Usage") -> "Usage":
-        return Usage(
-            self.seconds - earlier.seconds,
-            self.cpu - earlier.cpu,
-            self.generator_cpu - earlier.generator_cpu,
-        )
+        return Usage(self.seconds - earlier.seconds, self.cpu - earlier.cpu, self.generator_cpu - earlier.generator_cpu)
 
     @property
     def cores(self) -> float:
@@ -47,9 +43,7 @@ class Usage:
 
 
 class Workload(Dag):
-    def __init__(
-        self, gateway: Process, history: int, others: Sequence[Process] = ()
-    ) -> None:
+    def __init__(self, gateway: Process, history: int, others: Sequence[Process] = ()) -> None:
         """Loads the history, and creates no view. `others` are the remaining processes of a cluster."""
         super().__init__(gateway)
         self._pids = [process.pid for process in (gateway, *others)]
@@ -63,18 +57,13 @@ class Workload(Dag):
 
         def has_indexes() -> bool:
             self.wait_until_quiet()
-            return not self.server.rest.sql(
-                "select 1 from system.indexes where state = 'building'"
-            )
+            return not self.server.rest.sql("select 1 from system.indexes where state = 'building'")
 
         before = self.usage()
         self.create_views()
         wait_for("the indexes", has_indexes, MAX_BUILD_SECONDS)
         used = self.usage() - before
-        print(
-            f"Built the views in {used.seconds:.0f} s, with {used.cpu:.1f} s of CPU.\n",
-            flush=True,
-        )
+        print(f"Built the views in {used.seconds:.0f} s, with {used.cpu:.1f} s of CPU.\n", flush=True)
         return used
 
     def stream(self, rate: int, seconds: int) -> list[Write]:
@@ -101,15 +90,11 @@ class Workload(Dag):
                 return
 
     def usage(self) -> Usage:
-        return Usage(
-            time.time(), sum(map(tree_cpu_seconds, self._pids)), time.process_time()
-        )
+        return Usage(time.time(), sum(map(tree_cpu_seconds, self._pids)), time.process_time())
 
     def resident_bytes(self) -> int:
         """The memory of all processes. They map the same binary, so file pages count once."""
-        status = "".join(
-            text for pid in self._pids for text in process_files(pid, "status")
-        )
+        status = "".join(text for pid in self._pids for text in process_files(pid, "status"))
         private = map(int, re.findall(r"Rss(?:Anon|Shmem):\s+(\d+)", status))
         files = map(int, re.findall(r"RssFile:\s+(\d+)", status))
         return (sum(private) + max(files)) << 10
@@ -117,9 +102,7 @@ class Workload(Dag):
     def rebuilds(self, since: float) -> tuple[int, int]:
         """The runs that were no deltas: of the views on the stream, and of the views on those."""
         time.sleep(RUN_LOG_SECONDS)
-        counts = {
-            name: runs.count - runs.deltas for name, runs in self.runs(since).items()
-        }
+        counts = {name: runs.count - runs.deltas for name, runs in self.runs(since).items()}
         on_the_stream = sum(counts.get(name, 0) for name in ON_THE_STREAM)
         return on_the_stream, sum(counts.values()) - on_the_stream
 
@@ -127,16 +110,7 @@ class Workload(Dag):
         """One view must count every event. With `verify`, all views must also equal their SQL."""
         self.catch_up()
         [(counted,)] = self.sql.execute("select sum(hits) from section_hours")
-        targets.at_most(
-            "Events missing from a view, or counted twice",
-            abs(self.writer.written - int(counted)),
-            0,
-        )
+        targets.at_most("Events missing from a view, or counted twice", abs(self.writer.written - int(counted)), 0)
         if verify:
             wrong = self.wrong_views()
-            targets.add(
-                "Views that differ from their SQL",
-                ", ".join(wrong) or "none",
-                "none",
-                not wrong,
-            )
+            targets.add("Views that differ from their SQL", ", ".join(wrong) or "none", "none", not wrong)

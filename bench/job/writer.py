@@ -97,10 +97,7 @@ def sleep_until(moment: float) -> None:
 def _batch_sizes(steps: Sequence[Step]) -> Iterator[int]:
     for step in steps:
         for tick in range(step.seconds * BATCHES_PER_SECOND):
-            yield (
-                step.rate * (tick + 1) // BATCHES_PER_SECOND
-                - step.rate * tick // BATCHES_PER_SECOND
-            )
+            yield (step.rate * (tick + 1) // BATCHES_PER_SECOND - step.rate * tick // BATCHES_PER_SECOND)
 
 
 @contextmanager

@@ -30,9 +30,7 @@ ON_THE_STREAM = ["visitor_days", "section_hours", "latest", "visits", "recent"]
 LEAVES = ["section_hours", "daily", "profiles"]
 
 
-def tables(
-    options: str = f"time_column = ts, retention = '{3 * HISTORY_DAYS} days'",
-) -> str:
+def tables(options: str = f"time_column = ts, retention = '{3 * HISTORY_DAYS} days'") -> str:
     """The statements that create the inputs. `options` are those of the stream's table."""
     return f"""
         create table hits (visitor bigint, ts timestamptz, id bigint, page bigint, millis bigint, primary key (visitor, ts desc, id))
@@ -56,13 +54,7 @@ class Dag:
         self.sql.execute(tables())
 
     def connect(self) -> Any:
-        return psycopg.connect(
-            host="127.0.0.1",
-            port=self.server.pg_port,
-            user="stele",
-            password=self.server.rest.token,
-            autocommit=True,
-        )
+        return psycopg.connect(host="127.0.0.1", port=self.server.pg_port, user="stele", password=self.server.rest.token, autocommit=True)
 
     def create_views(self) -> None:
         for name, query in VIEWS.items():
@@ -75,23 +67,11 @@ class Dag:
     def runs(self, since: float) -> dict[str, Runs]:
         query = """select split_part(table_name, '.', 2), count(*), count(*) filter (where path like 'delta%%'), sum(rows_in)
             from system.runs where started_at >= %s group by 1"""
-        return {
-            name: Runs(*map(int, counts))
-            for name, *counts in self.sql.execute(
-                query, [datetime.fromtimestamp(since, UTC)]
-            )
-        }
+        return {name: Runs(*map(int, counts)) for name, *counts in self.sql.execute(query, [datetime.fromtimestamp(since, UTC)])}
 
     def wrong_views(self) -> list[str]:
         """The views that differ from their SQL, at the versions and times for which their rows stand."""
-        return [
-            name
-            for name in VIEWS
-            if self.server.rest.post(
-                f"/v1/derived/public.{name}/verify?recompute=true"
-            )["state"]
-            != "sound"
-        ]
+        return [name for name in VIEWS if self.server.rest.post(f"/v1/derived/public.{name}/verify?recompute=true")["state"] != "sound"]
 
 
 class Job(Dag):
@@ -102,12 +82,7 @@ class Job(Dag):
         self.random = random.Random(history)
         now = time.time()
         for first in range(0, history, BATCH_ROWS):
-            self.write(
-                [
-                    now - HISTORY_DAYS * DAY_SECONDS * (1 - n / history)
-                    for n in range(first, min(history, first + BATCH_ROWS))
-                ]
-            )
+            self.write([now - HISTORY_DAYS * DAY_SECONDS * (1 - n / history) for n in range(first, min(history, first + BATCH_ROWS))])
         self.create_views()
 
     def write(self, times: list[float]) -> None:

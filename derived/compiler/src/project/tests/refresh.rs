@@ -5,7 +5,7 @@ use crate::artifact::explain::{Refreshing, explain_with};
 use crate::artifact::{DeltaSupport, RefreshMode, RefreshStatus};
 use crate::compile::delta_support;
 
-const JOINED: &str = "select u.country, count(*) as n from raw.events e join raw.users u on u.country = e.device group by 1";
+const JOINED: &str = "select u.country, count(distinct e.at) as n from raw.events e join raw.users u on u.country = e.device group by 1";
 const RECURSIVE: &str = "with recursive r as (select 1 as n from raw.users union all select n + 1 from r where n < 3) select n from r";
 
 fn plain(sql: &str, more: &str) -> Result<(Artifact, DeltaSupport), Problem> {
