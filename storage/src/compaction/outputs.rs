@@ -78,6 +78,9 @@ impl Outputs {
     ///
     /// All calls together may name at most [`MAX_OPEN`] slices.
     pub(crate) async fn add_columns(&mut self, slice: SliceKey, run: &ColumnRun<'_>) -> Result<()> {
+        if run.keys.is_empty() {
+            return Ok(());
+        }
         let slicer = self.target.slicer.clone();
         let open = self.open(slice).await?;
         for (key, timestamp) in run.keys.iter().zip(run.timestamps) {
@@ -133,7 +136,8 @@ impl Outputs {
         open.writer.push_plain(entry, &row, bytes).map(|()| true)
     }
 
-    async fn put(&mut self, key: SliceKey, row: &RawRow, time: Option<Micros>) -> Result<()> {
+    /// Adds a row of one slice, with this event time.
+    pub(crate) async fn put(&mut self, key: SliceKey, row: &RawRow, time: Option<Micros>) -> Result<()> {
         self.open(key).await?.add(row, time).await
     }
 

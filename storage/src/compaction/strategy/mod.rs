@@ -12,7 +12,9 @@
 //! - `windowed`: time-window compaction.
 //!
 //! `series` has the rules that differ for metrics tables. `purge` divides the rewrite of a whole tablet into steps.
+//! `base` picks the merges that only reads of new versions use.
 
+mod base;
 mod coalesce;
 #[cfg(test)]
 mod growth;
@@ -33,6 +35,7 @@ use common::time::Micros;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
 
+pub(crate) use base::next_base;
 pub(crate) use coalesce::{MAX_SLICES, months_until};
 pub(crate) use leveled::Leveled;
 pub(crate) use obsolete::keys_meet;
@@ -87,6 +90,13 @@ pub(crate) struct MergePlan {
     pub(crate) months_until: Micros,
     /// The range tombstones below this seq are known to hide nothing outside the inputs.
     pub(crate) applied_below: Seq,
+}
+
+impl MergePlan {
+    /// A merge into one SSTable.
+    pub(crate) fn of(inputs: Vec<SstableName>, level: u32, trigger: Trigger) -> Self {
+        Self { inputs, level, file_bytes: MAX_FILE_BYTES, trigger, months_until: Micros::MIN, applied_below: Seq::ZERO }
+    }
 }
 
 /// The state from which a compaction is picked.
@@ -224,5 +234,5 @@ fn names(files: &[&SstableRef]) -> Vec<SstableName> {
 /// One SSTable of everything: what strategies without levels make.
 fn into_one(files: &[&SstableRef], trigger: Trigger) -> MergePlan {
     let level = files.iter().map(|f| f.level).max().unwrap_or(0) + 1;
-    MergePlan { inputs: names(files), level, file_bytes: MAX_FILE_BYTES, trigger, months_until: Micros::MIN, applied_below: Seq::ZERO }
+    MergePlan::of(names(files), level, trigger)
 }

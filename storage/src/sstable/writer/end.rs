@@ -10,6 +10,7 @@ use crate::sstable::meta::Meta;
 use crate::sstable::properties::{DICTIONARY_MAGIC, META_FORMAT, PROPERTIES_MAGIC};
 use crate::sstable::range_deletes::{RANGE_DELETES_MAGIC, span};
 use crate::sstable::section::seqs_of;
+use bytes::Bytes;
 use common::envelope::{self, Magic};
 use common::{Error, Result};
 use serde::Serialize;
@@ -34,6 +35,8 @@ impl Writer {
 
     fn summarize(&mut self) {
         let p = &mut self.properties;
+        // They would keep the buffers of their rows in memory for as long as the SSTable is open.
+        p.delete_keys = p.delete_keys.take().map(|(first, last)| (Bytes::copy_from_slice(&first), Bytes::copy_from_slice(&last)));
         if let Some((_, last)) = &mut p.keys {
             *last = std::mem::take(&mut self.last_key).into();
         }

@@ -316,6 +316,7 @@ pub(crate) fn begin(shared: &Arc<Shared>, open: &TabletOpen, manifest: ManifestS
         frozen: Vec::new(),
         sstables: open_sstables(shared, current),
         change_files,
+        bases: Vec::new(),
         readable: SnapshotList::new(current.points.clone(), current.floor),
         known: open.table.clone().into(),
     };

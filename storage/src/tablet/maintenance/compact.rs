@@ -3,16 +3,14 @@
 //! Compactions of different slices may run concurrently. Each reserves the slice keys that it reads and writes. A full compaction runs
 //! exclusively. A failed compaction leaves only unreferenced objects behind.
 
-use crate::compaction::{
-    AGE_SLACK, Below, Between, Choice, MergePlan, Names, PickerInput, Retention, SnapshotList, Strategy, Target, Trigger, keys_meet, merge,
-    months_until, purge_step, series,
-};
+use super::bases::{BaseStep, to_compact};
+use super::merge::range_deletes;
+use crate::compaction::{AGE_SLACK, Choice, MergePlan, Names, PickerInput, SnapshotList, Strategy, Target, months_until, purge_step};
 use crate::format::{Manifest, Slice, SliceKey, SstableName, SstableRef, SstableVersion};
 use crate::metrics::COMPACTION_SECONDS;
 use crate::range_delete::RangeDelete;
-use crate::read::Sources;
 use crate::slice::Slicer;
-use crate::sstable::{Layout, Reader, Warm};
+use crate::sstable::{Layout, Warm};
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::read_view::{SstHandle, State};
 use crate::tablet::state::sstable_handle::Sst;
@@ -94,6 +92,9 @@ impl Inner {
         self.check_serving()?;
         let shape = self.shape();
         let points = self.retained().await;
+        if let Some((step, _reserved)) = self.choose_base_step(&points) {
+            return self.take_base_step(step, permit).await.map(|()| true);
+        }
         let deletes = range_deletes(&self.state()).await?;
         let (choice, _reserved) = self.choose(&points, &deletes);
         match choice {
@@ -121,7 +122,7 @@ impl Inner {
     pub(crate) fn update_compaction_debt(&self) {
         loop {
             let state = self.state();
-            let files = entries(&state, |_| true);
+            let files = to_compact(&state, entries(&state, |_| true));
             let situation = PickerInput {
                 files: &files.iter().collect::<Vec<_>>(),
                 busy: &HashSet::new(),
@@ -137,7 +138,7 @@ impl Inner {
         }
     }
 
-    fn removal_time(&self) -> Micros {
+    pub(super) fn removal_time(&self) -> Micros {
         self.age_horizon.advance(self.shared.removal_time())
     }
 
@@ -204,7 +205,7 @@ impl Inner {
         self.compact(merging, self.stored_table(), points, self.permit().await?).await
     }
 
-    fn stored_table(&self) -> Arc<Table> {
+    pub(super) fn stored_table(&self) -> Arc<Table> {
         self.shared.as_stored(self.table())
     }
 
@@ -227,17 +228,25 @@ impl Inner {
     async fn retained(&self) -> SnapshotList {
         let flushed = self.manifest.lock().await.current().flushed;
         let now = self.shared.config.clock.monotonic();
-        if self.is_metrics() {
-            // The floor of an idle tablet must reach its last write, because samples carry their seqs until then.
+        if self.is_metrics() || !self.state().bases.is_empty() {
+            // The floor of an idle tablet must reach its last write. Until then samples carry their seqs, and a base is not listed.
             self.snapshots.note(now, self.visible());
         }
         self.with_history(self.snapshots.retained(now, self.visible().min(flushed), &self.state().readable))
     }
 
+    fn choose_base_step(&self, points: &SnapshotList) -> Option<(BaseStep, Reserved<'_>)> {
+        let (mut busy, state) = (self.compacted.lock(), self.state());
+        let step = self.base_step(&state, &entries(&state, |_| true), points).filter(|_| busy.is_empty())?;
+        busy.insert(SliceKey::default());
+        Some((step, Reserved { busy: &self.compacted, keys: vec![SliceKey::default()] }))
+    }
+
     fn choose(&self, points: &SnapshotList, deletes: &[RangeDelete]) -> (Choice, Option<Reserved<'_>>) {
         // Before the state: who frees a key has changed the state.
         let mut busy = self.compacted.lock();
-        let files = entries(&self.state(), |_| true);
+        let state = self.state();
+        let files = to_compact(&state, entries(&state, |_| true));
         let situation = PickerInput {
             files: &files.iter().collect::<Vec<_>>(),
             busy: &busy,
@@ -246,7 +255,13 @@ impl Inner {
             now: self.shared.config.clock.now(),
         };
         let covered_sstables = covered_sstables(&files, &busy, deletes, points);
-        let choice = if covered_sstables.is_empty() { self.strategy().choose(&situation) } else { Choice::Drop(covered_sstables) };
+        let choice = match state.bases.is_empty() {
+            _ if !covered_sstables.is_empty() => Choice::Drop(covered_sstables),
+            true => self.strategy().choose(&situation),
+            // The other rules must see all SSTables.
+            false if busy.is_empty() => self.strategy().size_tiered.choose(situation.files),
+            false => Choice::Nothing,
+        };
         let named: &[SstableName] = match &choice {
             Choice::Nothing => return (choice, None),
             Choice::Drop(names) | Choice::Move(names, _) => names,
@@ -281,7 +296,7 @@ impl Inner {
         self.slicer_of(&self.table())
     }
 
-    fn slicer_of(&self, table: &Arc<Table>) -> Slicer {
+    pub(super) fn slicer_of(&self, table: &Arc<Table>) -> Slicer {
         let state = self.state();
         let days_from = months_until(state.sstables.iter().map(|s| &s.0.entry.slice));
         Slicer::new(table, self.shared.config.clock.now(), days_from)
@@ -323,42 +338,11 @@ impl Inner {
         points: SnapshotList,
         permit: SemaphorePermit<'_>,
     ) -> Result<()> {
-        let state = self.state();
-        let named = |s: &&SstHandle| merging.inputs.contains(&s.0.entry.name);
-        let inputs: Vec<_> = state.sstables.iter().filter(named).cloned().collect();
-        let (below, between) = outside(&state, &merging.inputs);
-        let lowest = lowest(&state, &merging.inputs).max(merging.applied_below);
-        let rule = Retention::new(table, self.removal_time(), points.clone(), below, between).with_lowest(lowest);
-        // The window records of a roll-up have no event time, and stay rows.
-        let converts = self.converts_rollups();
-        let is_series = |file: &SstHandle| self.is_metrics() || (converts && file.entry().event_times.is_some());
-        let (of_series, of_rows): (Vec<_>, Vec<_>) = inputs.iter().cloned().partition(is_series);
-        let warm = Reader::warm_as(&self.shared.reader, &inputs);
         let pending = self.integrity.begin_outputs();
-        let slicer = self.slicer_of(table).with_months_until(merging.months_until);
-        let target = pending.track(Target { slicer, ..self.target(merging.file_bytes, Some(warm)) });
-        let shared = self.shared.clone();
-        let samples = if of_series.is_empty() { None } else { Some(sample_retention(&state, &merging.inputs, &points).await?) };
-        let merged = async move {
-            let (sources, mut outputs) = (|sstables| Sources { memtables: Vec::new(), sstables }, Vec::new());
-            let (removal, limiter) = (shared.removal_time().before(AGE_SLACK), &shared.rate_limiter);
-            if let Some(samples) = samples {
-                outputs = series::merge(sources(of_series), (&rule, samples), removal, merging.trigger, target.clone(), limiter).await?;
-            }
-            if !of_rows.is_empty() {
-                outputs.extend(merge(sources(of_rows), rule, target, limiter).await?);
-            }
-            Ok::<_, Error>(outputs)
-        };
-        let outputs = tokio::select! {
-            outputs = self.shared.pool.run(merged) => outputs?,
-            () = self.until_leaving() => return Err(Error::unavailable(format!("tablet {} closes", self.id))),
-        };
+        let made = self.merge_files(&self.state(), &merging, table, &points, &pending).await?;
         // The permit bounds CPU use. Another tablet can merge while this one waits for its manifest.
         drop(permit);
-        let made = self.open_outputs(&outputs, merging.level);
         let new: Vec<_> = made.iter().map(|sst| sst.entry.clone()).collect();
-        let (written, read) = (new.iter().map(|f| f.size).sum(), inputs.iter().map(|s| s.0.entry.size).sum());
         let edit = |m: &mut Manifest| {
             m.sstables.retain(|s| !merging.inputs.contains(&s.name));
             m.sstables.extend(new);
@@ -366,7 +350,6 @@ impl Inner {
         };
         self.replace(edit, &merging.inputs, made).await?;
         pending.commit();
-        self.count(merging.trigger, read, written);
         Ok(())
     }
 
@@ -390,7 +373,7 @@ impl Inner {
     }
 
     /// Puts the manifest, then the state; what is no longer named goes with its last reader.
-    async fn replace(&self, edit: impl FnOnce(&mut Manifest), old: &[SstableName], new: Vec<Arc<Sst>>) -> Result<()> {
+    pub(super) async fn replace(&self, edit: impl FnOnce(&mut Manifest), old: &[SstableName], new: Vec<Arc<Sst>>) -> Result<()> {
         let mut gone = Vec::new();
         let install = |state: &mut State| {
             gone.extend(state.sstables.extract_if(.., |s| old.contains(&s.0.entry.name)));
@@ -400,40 +383,10 @@ impl Inner {
         gone.iter().for_each(|s| s.0.retire(self.id, self.epoch));
         Ok(())
     }
-
-    fn count(&self, trigger: Trigger, read: u64, written: u64) {
-        let m = &self.shared.metrics;
-        m.compactions.add(1);
-        m.compaction_bytes_read.add(read);
-        m.compaction_bytes_written.add(written);
-        let by_trigger = match trigger {
-            Trigger::Size => &m.compactions_for_size,
-            Trigger::Join => &m.compactions_for_slices,
-            Trigger::Tombstones => &m.compactions_for_deletes,
-            Trigger::Age => &m.compactions_for_age,
-            Trigger::Full => &m.compactions_on_demand,
-        };
-        by_trigger.add(1);
-    }
-}
-
-/// The row-range deletes in SSTables.
-async fn range_deletes(state: &State) -> Result<Vec<RangeDelete>> {
-    let mut all = Vec::new();
-    for table in state.sstables.iter().filter(|s| s.0.entry.range_deletes.is_some()) {
-        all.extend(table.range_deletes().await?.iter().cloned());
-    }
-    Ok(all)
-}
-
-/// What a merge of `inputs` keeps of a metrics table.
-async fn sample_retention(state: &State, inputs: &[SstableName], points: &SnapshotList) -> Result<series::SampleRetention> {
-    let (merged, others): (Vec<_>, Vec<_>) = state.sstables.iter().map(|s| &s.0.entry).partition(|f| inputs.contains(&f.name));
-    Ok(series::SampleRetention::new(points.clone(), &merged, &others, range_deletes(state).await?))
 }
 
 /// Says that what `points` cannot tell apart is gone.
-fn forget(m: &mut Manifest, points: &SnapshotList) {
+pub(super) fn forget(m: &mut Manifest, points: &SnapshotList) {
     let left = SnapshotList::new(m.points.clone(), m.floor).meet(points);
     (m.floor, m.points) = (left.floor(), left.kept().to_vec());
 }
@@ -459,25 +412,4 @@ fn covered_sstables(files: &[SstableRef], busy: &HashSet<SliceKey>, deletes: &[R
     };
     let gone = files.iter().filter(|f| !busy.contains(&f.slice) && deletes.iter().any(|d| hides(d, f)));
     gone.map(|f| f.name).collect()
-}
-
-/// The lowest seq outside a merge of `inputs`, wherever that has something.
-fn lowest(state: &State, inputs: &[SstableName]) -> Seq {
-    let (merged, others): (Vec<_>, Vec<_>) = state.sstables.iter().map(|s| &s.0.entry).partition(|f| inputs.contains(&f.name));
-    let near = others.into_iter().filter(|o| merged.iter().any(|f| keys_meet(o, f))).map(|o| o.seqs.0);
-    near.chain(state.memtables().filter_map(|t| t.seqs()).map(|(lowest, _)| lowest)).min().unwrap_or(Seq::MAX)
-}
-
-/// The lowest seq that a row key may have outside a merge of `inputs`, and whether it may have some between two.
-fn outside(state: &State, inputs: &[SstableName]) -> (Below, Between) {
-    let (merged, others): (Vec<_>, Vec<_>) = state.sstables.iter().map(|s| &s.0.entry).partition(|f| inputs.contains(&f.name));
-    let near = others.into_iter().filter(|o| merged.iter().any(|f| f.has_rows() && keys_meet(o, f)));
-    let near: Arc<[SstableRef]> = near.cloned().collect();
-    let memtables = state.frozen.iter().map(|f| &f.table).chain([&state.active]);
-    let memory = memtables.filter_map(|t| t.seqs()).map(|(lowest, _)| lowest).min().unwrap_or(Seq::MAX);
-    let files = near.clone();
-    let below: Below = Arc::new(move |key| near.iter().filter(|f| f.may_have(key)).map(|f| f.seqs.0).min().unwrap_or(Seq::MAX).min(memory));
-    let between: Between =
-        Arc::new(move |key, from, to| memory <= to || files.iter().any(|f| f.seqs.0 <= to && from <= f.seqs.1 && f.may_have(key)));
-    (below, between)
 }

@@ -173,6 +173,7 @@ impl Inner {
             state.readable = readable;
             state.change_files.update(&self.shared, &change_log).iter().for_each(|file| file.0.retire(self.id, self.epoch));
             install(state);
+            state.drop_outdated_bases();
         });
         self.update_level0_count();
         self.note_space();

@@ -33,7 +33,7 @@ impl Inner {
     /// with the same SSTables as now, is repeated only in every [`IDLE_CHECK_ROUNDS`]th round, different tablets in different ones:
     /// many tablets at rest cost little.
     pub(crate) fn may_have_aged(&self, round: u64) -> bool {
-        let at_rest = self.at_rest.load(Ordering::Acquire) == self.shape();
+        let at_rest = self.at_rest.load(Ordering::Acquire) == self.shape() && self.state().bases.is_empty();
         !self.state().sstables.is_empty() && (!at_rest || (round + self.id.0).is_multiple_of(IDLE_CHECK_ROUNDS))
     }
 

@@ -26,7 +26,7 @@ impl Inner {
         self.snapshots.expire_below(horizon);
         self.age_horizon.release(self.shared.removal_time());
         self.history.lock().samples.forget_below(horizon);
-        let old: Vec<_> = self.state().sstables.iter().map(|sstable| Arc::downgrade(&sstable.0)).collect();
+        let old = self.give_up_bases().await;
         self.compact_together().await?;
         // Manifests have the first and last key of each SSTable. Fencing needs the newest versions, so they are displaced first.
         for _ in 0..=RETAINED_VERSIONS {
@@ -39,6 +39,14 @@ impl Inner {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
+    }
+
+    /// Returns all SSTables that there were. A later base has only rows that are visible after the horizon.
+    async fn give_up_bases(&self) -> Vec<Weak<Sst>> {
+        let _alone = self.compacting.write().await;
+        let state = self.state();
+        self.drop_bases();
+        state.sstables.iter().chain(state.bases.iter().flat_map(|base| &base.sstables)).map(|sstable| Arc::downgrade(&sstable.0)).collect()
     }
 
     /// Whether a read still holds one of these SSTables that the tablet has replaced.
@@ -57,7 +65,8 @@ impl Inner {
         // An unreferenced SSTable of this epoch may be about to enter the manifest, so only the garbage collector deletes it.
         let newest = (self.epoch, self.next_sstable.load(Ordering::Acquire));
         let mut left: Vec<SstableName> = procedures.unreferenced(self.id).await?;
-        left.retain(|name| (name.epoch, name.number) < newest);
+        let bases: Vec<_> = self.state().bases.iter().flat_map(|base| &base.sstables).map(|sstable| sstable.0.entry.name).collect();
+        left.retain(|name| (name.epoch, name.number) < newest && !bases.contains(name));
         for _ in 0..SWEEP_ATTEMPTS {
             if left.is_empty() {
                 break;

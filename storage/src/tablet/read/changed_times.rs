@@ -18,7 +18,7 @@ impl Tablet {
     /// # Errors
     /// As for [`Self::read`].
     pub async fn stored_changes(&self, from: Seq, to: Seq) -> Result<u64> {
-        let (to, _guard, state) = self.inner.snapshot(to, std::slice::from_ref(self.range()))?;
+        let (to, _guard, state) = self.inner.snapshot_between(from, to, std::slice::from_ref(self.range()))?;
         let (data, mut rows) = (state.known.table.key_schema().data_range(), 0);
         for sstable in &state.sstables {
             let entry = sstable.entry();
@@ -46,7 +46,7 @@ impl Inner {
     }
 
     pub(crate) fn changed_times(&self, from: Seq, to: Seq) -> Result<Option<RangeSet>> {
-        let (to, state) = self.state_at(to, |_| true)?;
+        let (to, state) = self.state_between(from, to, |_| true)?;
         if from >= to {
             return Ok(Some(RangeSet::empty()));
         }

@@ -101,7 +101,7 @@ impl Inner {
         wanted: Option<TimeRange>,
         columns: Columns,
     ) -> Result<ChangeBatches> {
-        let (to, guard, state) = self.snapshot(to, std::slice::from_ref(range))?;
+        let (to, guard, state) = self.snapshot_between(from, to, std::slice::from_ref(range))?;
         if from > to || (from == to && ages.is_none()) {
             return Ok(stream::empty().boxed());
         }
@@ -159,10 +159,15 @@ impl Inner {
 
     /// [`Self::state_at`], held readable for other reads too.
     pub(crate) fn snapshot(&self, at: Seq, ranges: &[KeyRange]) -> Result<(Seq, SnapshotGuard, Arc<State>)> {
+        self.snapshot_between(at, at, ranges)
+    }
+
+    /// The same with a state that has `from` too, if that is readable.
+    pub(crate) fn snapshot_between(&self, from: Seq, at: Seq, ranges: &[KeyRange]) -> Result<(Seq, SnapshotGuard, Arc<State>)> {
         loop {
             // Held before the state is taken, or a compaction could come in between.
             let guard = self.snapshots.hold(at.min(self.visible()));
-            let (seq, state) = self.state_at(at, |span| ranges.iter().any(|range| range.intersect(span).is_some()))?;
+            let (seq, state) = self.state_between(from, at, |span| ranges.iter().any(|range| range.intersect(span).is_some()))?;
             if guard.at() == seq {
                 return Ok((seq, guard, Guard::into_inner(state)));
             }
@@ -173,6 +178,10 @@ impl Inner {
     ///
     /// `is_read` says whether the read has keys in a range. After a merge, the history of some keys begins below the floor.
     pub(crate) fn state_at(&self, at: Seq, is_read: impl Fn(&KeyRange) -> bool) -> Result<(Seq, Guard<Arc<State>>)> {
+        self.state_between(at, at, is_read)
+    }
+
+    pub(crate) fn state_between(&self, from: Seq, at: Seq, is_read: impl Fn(&KeyRange) -> bool) -> Result<(Seq, Guard<Arc<State>>)> {
         loop {
             // `visible` first: the state taken after holds all of it. Then the status: an end before it shows an empty tablet.
             let (visible, state) = (self.visible(), self.state.load());
@@ -182,7 +191,7 @@ impl Inner {
             }
             let seq = at.min(visible);
             if state.readable.is_readable(seq) || self.history.lock().samples.retains(seq, &is_read) {
-                return Ok((seq, state));
+                return Ok((seq, state.since(from.min(seq)).map_or(state, |state| Guard::from_inner(Arc::new(state)))));
             }
             if at != Seq::MAX {
                 let text = format!("tablet {}: seq {at} is below the floor {}: take a new snapshot", self.id, state.readable.floor());
@@ -193,7 +202,7 @@ impl Inner {
 
     pub(crate) fn stats(&self) -> TabletStats {
         let state = self.state();
-        let sstables = &state.sstables;
+        let (sstables, current) = (&state.sstables, state.clone().current());
         let in_memory: usize = state.frozen.iter().map(|f| f.table.rows()).sum::<usize>() + state.active.rows();
         TabletStats {
             stored_bytes: sstables.iter().map(|s| s.0.entry.size).sum(),
@@ -203,7 +212,7 @@ impl Inner {
             level0_files: self.level0_files(),
             sorted_runs: self.sorted_runs.load(Ordering::Relaxed),
             compaction_debt_bytes: self.compaction_debt.load(Ordering::Acquire),
-            row_estimate: sstables.iter().map(|s| s.0.entry.rows).sum::<u64>() + in_memory as u64,
+            row_estimate: current.sstables.iter().map(|s| s.0.entry.rows).sum::<u64>() + in_memory as u64,
             earliest: sstables.iter().filter_map(|s| s.0.entry.event_times).map(|(lowest, _)| lowest).min(),
         }
     }

@@ -232,6 +232,7 @@ impl Inner {
         self.change_state(|state| {
             freed = state.memtable_bytes();
             (state.active, state.frozen, state.sstables) = (Memtable::new(), Vec::new(), Vec::new());
+            state.bases.clear();
         });
         self.memory().release(freed);
         self.shared.staged.release(queue.staged_weight());

@@ -85,7 +85,14 @@ impl PendingOutputs<'_> {
         Target { names, ..target }
     }
 
-    /// A manifest lists them now.
+    /// Adds SSTables that are written already.
+    pub(crate) fn adopt(&self, names: impl Iterator<Item = SstableName>) {
+        if let Some(allocated) = &self.names {
+            allocated.lock().extend(names);
+        }
+    }
+
+    /// A manifest lists them now, or a base owns them.
     pub(crate) fn commit(mut self) {
         self.names = None;
     }

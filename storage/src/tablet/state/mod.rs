@@ -3,6 +3,7 @@
 //! - `inner`: owns the state and defines the lock order.
 //! - `read_view`: the current memtables, SSTables and schema.
 //! - `sstable_handle`: reference-counted SSTables.
+//! - `bases`: compaction results that the manifest does not list yet.
 //! - `change_files`: the open files of the change log.
 //! - `sequencer`, `visible_seq`: assign seqs and timestamps, and publish the newest readable seq.
 //! - `snapshots`: the seqs that readers still use.
@@ -21,6 +22,7 @@
 
 pub(super) mod active_series;
 pub(super) mod age_horizon;
+pub(super) mod bases;
 pub(super) mod change_files;
 pub(super) mod commit_queue;
 pub(super) mod concurrent_writes;

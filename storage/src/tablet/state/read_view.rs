@@ -1,5 +1,6 @@
 //! Read view, like RocksDB's `SuperVersion`: the memtables, SSTables and table schema as one immutable value that is replaced atomically.
 
+use super::bases::Base;
 use super::change_files::ChangeFiles;
 pub(crate) use super::sstable_handle::SstHandle;
 use crate::arrow::ProjectionCache;
@@ -86,6 +87,8 @@ pub(crate) struct State {
     pub(crate) frozen: Vec<Frozen>,
     /// In any order; those too that were ingested after some frozen memtable, and are listed with it.
     pub(crate) sstables: Vec<SstHandle>,
+    /// Oldest first.
+    pub(crate) bases: Vec<Arc<Base>>,
     pub(crate) change_files: ChangeFiles,
     /// Which seqs can be read.
     pub(crate) readable: SnapshotList,

@@ -35,12 +35,17 @@ pub(crate) fn check_rising<'a>(mut last: Option<&'a [u8]>, rows: &'a [RowMutatio
 
 /// Whether an edit does nothing but set these cells, in the order of their columns, and [`check_row`] would have nothing against it.
 pub(crate) fn is_plain(edit: &RowEdit<'_>, sets: &[EditCell<'_>], range: &KeyRange, table: &Table) -> bool {
+    !edit.clears && is_whole_row(edit, sets, range, table)
+}
+
+/// The same for an edit that may clear its row, before it sets cells or instead.
+pub(crate) fn is_whole_row(edit: &RowEdit<'_>, sets: &[EditCell<'_>], range: &KeyRange, table: &Table) -> bool {
     let fits = |c: &EditCell| {
         c.value.len() <= MAX_CELL_BYTES && c.qualifier.len() <= MAX_QUALIFIER_BYTES && table.family_by_id(c.family).is_some()
     };
-    let only_sets = !edit.clears && edit.deletes.is_empty() && !sets.is_empty();
+    let is_whole = edit.deletes.is_empty() && if edit.clears { !table.spec.append_only } else { !sets.is_empty() };
     let in_order = sets.is_sorted_by(|a, b| (a.family, a.qualifier) < (b.family, b.qualifier));
-    only_sets && in_order && sets.iter().all(fits) && check_key(edit.key).is_ok() && range.contains(edit.key)
+    is_whole && in_order && sets.iter().all(fits) && check_key(edit.key).is_ok() && range.contains(edit.key)
 }
 
 fn check_mutation(m: &Mutation, table: &Table) -> Result<()> {

@@ -5,11 +5,13 @@
 //! The next owner collects the objects that a crashed one left, after it has recovered the WAL.
 
 use crate::compaction::{Names, Output, Outputs, Target, series};
-use crate::format::{RowsBuilder, SliceKey, SstableName, SstableRef};
+use crate::format::{Delete, RowsBuilder, SliceKey, SstableName, SstableRef};
 use crate::memtable::Batch;
+use crate::raw::{RawDelete, RawRow};
 use crate::sstable::{ColumnRun, UNNUMBERED, Warm};
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::sstable_handle::{FreshSstables, reference};
+use bytes::Bytes;
 use common::Result;
 use common::row::RowMutation;
 use common::time::Micros;
@@ -90,6 +92,18 @@ impl Builder {
         self.inner.check_open()?;
         self.outputs.add_columns(slice, run).await?;
         self.outputs.hold_at_most(self.inner.shared.config.ingest_bytes).await
+    }
+
+    /// Adds deletes of whole rows of a table without slices. Their keys must rise, apart from those of the cells.
+    pub(crate) async fn add_row_deletes(&mut self, keys: Vec<Bytes>) -> Result<()> {
+        let _building = self.inner.building.read().await;
+        self.inner.check_open()?;
+        let mut row = RawRow { deletes: vec![RawDelete { what: Delete::Row, seq: UNNUMBERED }], ..RawRow::default() };
+        for key in keys {
+            row.key = key;
+            self.outputs.put(SliceKey::default(), &row, None).await?;
+        }
+        Ok(())
     }
 
     /// See [`series::write_rollups`].

@@ -9,7 +9,7 @@ use crate::memtable::Batch;
 use crate::sstable::{Layout, UNNUMBERED, Warm};
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::staging::Part;
-use crate::tablet::state::validate::{check_rising, is_plain};
+use crate::tablet::state::validate::{check_rising, is_plain, is_whole_row};
 use bytes::Bytes;
 use columns::EditColumns;
 use common::Result;
@@ -89,21 +89,26 @@ impl Inner {
             let Some(last) = edits.last() else { return Ok(()) };
             let columns = if is_unsliced { self.columns_of(&edits, before, &builder.target().layout) } else { None };
             match columns {
-                Some(mut columns) => builder.add_columns(SliceKey::default(), &columns.run()).await?,
+                Some(mut columns) => {
+                    let cleared = edits.iter().filter(|edit| edit.clears).map(|edit| packed.slice_ref(edit.key));
+                    builder.add_row_deletes(cleared.collect()).await?;
+                    builder.add_columns(SliceKey::default(), &columns.run()).await?;
+                }
                 None => builder.add(self.batch_of(&edits, before, packed)?).await?,
             }
             before = Some(last.key);
         }
     }
 
-    /// The edits behind the one with the key `before`, if all are valid and only set the cells of a small row.
+    /// The cells of the edits behind the one with the key `before`, if all are valid and only clear a row or set the cells of a small one.
     fn columns_of<'a>(&self, edits: &[RowEdit<'a>], mut before: Option<&'a [u8]>, layout: &Layout) -> Option<EditColumns<'a>> {
         let (table, mut columns, mut sets) = (self.table(), EditColumns::default(), Vec::new());
         for edit in edits {
             sets.clear();
             EditCell::unpack(edit.sets).try_for_each(|cell| cell.map(|cell| sets.push(cell))).ok()?;
             let is_small = layout.is_small(sets.len(), edit.key.len() + edit.sets.len());
-            if !(is_small && before < Some(edit.key) && is_plain(edit, &sets, &self.range, &table) && columns.push(edit, &sets)) {
+            let is_valid = before < Some(edit.key) && is_whole_row(edit, &sets, &self.range, &table);
+            if !(is_small && is_valid && (sets.is_empty() || columns.push(edit, &sets))) {
                 return None;
             }
             before = Some(edit.key);

@@ -83,7 +83,7 @@ impl Inner {
 
     /// Updates the estimates of space amplification and read amplification.
     pub(crate) fn note_space(&self) {
-        let state = self.state();
+        let state = self.state().current();
         let entries = || state.sstables.iter().map(|s| &s.0.entry);
         self.kept.store(kept_bytes(entries()), Ordering::Relaxed);
         self.sorted_runs.store(sorted_runs(entries()), Ordering::Relaxed);
