@@ -21,7 +21,7 @@ use crate::probe::Probe;
 use crate::recompute;
 use crate::spans::Spans;
 use crate::state::{StateEdits, StateReader, Store};
-use crate::tree::{NodeId, Operator, Tree, Window, position_of};
+use crate::tree::{Node, NodeId, Operator, Tree, Window, position_of};
 use crate::upstream::Upstream;
 use crate::weighted::Weighted;
 use cache::LookupCache;
@@ -31,6 +31,9 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use joins::Joiner;
 use tables::Tables;
+
+/// Changes with more deletes than one in this many rows are always consolidated.
+const MIN_ROWS_PER_DELETE: usize = 8;
 
 pub(crate) struct Evaluator<'a> {
     tree: &'a Tree,
@@ -42,7 +45,7 @@ pub(crate) struct Evaluator<'a> {
     clock: ClockMove,
     /// The rows of windows and unions. Both can look up one node twice, so a stack of them would otherwise take exponential time.
     computed: LookupCache<'a>,
-    /// The consolidated changes of the nodes that have been evaluated, by id.
+    /// The changes of the nodes that have been evaluated, by id. They are consolidated, unless [`Self::tidy`] has spared that.
     changes: Vec<Weighted>,
 }
 
@@ -91,19 +94,35 @@ impl<'a> Evaluator<'a> {
         linear::apply(&self.tree.nodes[id], rows, self.times(id)[1])
     }
 
-    /// The consolidated changes of a node.
+    /// Consolidates the changes of a scan, a filter or a projection, unless few of them can cancel and all their readers add up equal rows
+    /// anyway. That is the usual case for a stream of inserts.
+    fn tidy(&self, id: NodeId, changes: Weighted) -> Result<Weighted> {
+        let adds_up = |reader: &Node| match &reader.operator {
+            Operator::Filter { .. } | Operator::Project { .. } => true,
+            Operator::Aggregate(_) => reader.is_stateful,
+            Operator::Window(window) => window.edge.is_some(),
+            _ => false,
+        };
+        let mut readers = self.tree.nodes.iter().filter(|node| node.operator.inputs().contains(&id));
+        let is_spared = id != self.tree.root
+            && self.tree.nodes[id].arranged_by.is_empty()
+            && readers.all(adds_up)
+            && changes.weights().iter().filter(|weight| **weight < 0).count() * MIN_ROWS_PER_DELETE < changes.len();
+        if is_spared { Ok(changes) } else { changes.consolidate() }
+    }
+
+    /// The changes of a node.
     async fn evaluate(&self, id: NodeId) -> Result<Weighted> {
         let (node, times) = (&self.tree.nodes[id], self.times(id));
         match &node.operator {
-            Operator::Scan(scan) => self.tables.changes(scan, &node.schema),
+            Operator::Scan(scan) => self.tidy(id, self.tables.changes(scan, &node.schema)?),
             Operator::Filter { input, .. } | Operator::Project { input, .. } if times[0] != times[1] => {
-                ticks::changes(node, *input, times, self).await
+                self.tidy(id, ticks::changes(node, *input, times, self).await?)
             }
             operator if operator.inputs().iter().all(|&input| self.changes[input].is_empty()) => Ok(Weighted::empty(node.schema.clone())),
             _ if node.is_stateful => self.store.changes(id, self).await?.consolidate(),
             Operator::Constant(_) => Ok(Weighted::empty(node.schema.clone())),
-            Operator::Filter { input, .. } => self.linear(id, &self.changes[*input]),
-            Operator::Project { input, .. } => self.linear(id, &self.changes[*input])?.consolidate(),
+            Operator::Filter { input, .. } | Operator::Project { input, .. } => self.tidy(id, self.linear(id, &self.changes[*input])?),
             Operator::Unnest { input, logical } => {
                 linear::unnest(logical, &node.schema, &self.changes[*input], self.session, &self.meter).await?.consolidate()
             }

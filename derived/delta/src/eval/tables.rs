@@ -52,11 +52,11 @@ impl<'a> Tables<'a> {
         Ok(())
     }
 
-    /// The consolidated changes of a scan. An update of other columns cancels out.
+    /// The changes of a scan. They are not consolidated.
     pub fn changes(&self, scan: &Scan, schema: &SchemaRef) -> Result<Weighted> {
         let Some((names, changes)) = self.changes.get(&scan.table) else { return Ok(Weighted::empty(schema.clone())) };
         let columns: Vec<usize> = scan.columns.iter().filter_map(|column| names.iter().position(|name| name == column)).collect();
-        changes.with_columns(schema, pick(changes.batch(), &columns))?.consolidate()
+        changes.with_columns(schema, pick(changes.batch(), &columns))
     }
 
     /// At least the rows of a scan that `probe` selects and that pass the scan's filters.

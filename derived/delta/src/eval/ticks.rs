@@ -35,7 +35,7 @@ impl ClockUse {
     }
 }
 
-/// The changes of a node that reads the clock, between two different times.
+/// The changes of a node that reads the clock, between two different times. They are not consolidated.
 pub(super) async fn changes(node: &Node, input: NodeId, [t0, t1]: [Micros; 2], upstream: &dyn Upstream) -> Result<Weighted> {
     let changes = upstream.changes(input);
     let (inserted, deleted) = (changes.retain(|_, weight| weight > 0)?, changes.retain(|_, weight| weight < 0)?);
@@ -52,7 +52,7 @@ pub(super) async fn changes(node: &Node, input: NodeId, [t0, t1]: [Micros; 2], u
     let crossed = Weighted::concat(changes.batch().schema_ref(), parts)?.into_relation()?;
     let terms = [(inserted, t1), (deleted, t0), (crossed.negated(), t0), (crossed, t1)];
     let terms = terms.iter().map(|(rows, time)| linear::apply(node, rows, *time)).collect::<Result<Vec<_>>>()?;
-    Weighted::concat(&node.schema, terms)?.consolidate()
+    Weighted::concat(&node.schema, terms)
 }
 
 /// The input rows that the clock affects, by column. `None` stands for all.

@@ -22,6 +22,7 @@ use common::time::Micros;
 use datafusion::arrow::array::{ArrayRef, RecordBatch};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::utils::normalize_float_zero;
+use foldhash::HashMap;
 use std::collections::BTreeMap;
 
 /// The rows from which a sparse aggregate stores a group. A smaller group costs about as much to read as its entry.
@@ -38,11 +39,38 @@ struct Partition {
     keys: EncodedRows,
     /// Sorted by their keys.
     rows: Vec<(usize, i64)>,
+    /// The position in `rows` after each group.
+    ends: Vec<usize>,
 }
 
 impl Partition {
+    /// Numbers the groups by a hash table, and sorts only their keys. The rows then take a counting sort.
+    fn new(keys: EncodedRows, weights: &[i64]) -> Self {
+        let mut known = HashMap::<&[u8], usize>::default();
+        let number = |row: usize| {
+            let next = known.len();
+            *known.entry(keys.get(row)).or_insert(next)
+        };
+        let numbers: Vec<usize> = (0..weights.len()).map(number).collect();
+        let (mut places, mut groups) = (vec![0; known.len()], Vec::from_iter(known));
+        numbers.iter().for_each(|number| places[*number] += 1);
+        groups.sort_unstable();
+        let (mut ends, mut end) = (Vec::with_capacity(groups.len()), 0);
+        for (_, number) in groups {
+            end += std::mem::replace(&mut places[number], end);
+            ends.push(end);
+        }
+        let mut rows = vec![(0, 0); weights.len()];
+        for (row, number) in numbers.into_iter().enumerate() {
+            rows[places[number]] = (row, weights[row]);
+            places[number] += 1;
+        }
+        Self { keys, rows, ends }
+    }
+
     fn groups(&self) -> impl Iterator<Item = (&[u8], &[(usize, i64)])> {
-        self.rows.chunk_by(|a, b| self.keys.get(a.0) == self.keys.get(b.0)).map(|rows| (self.keys.get(rows[0].0), rows))
+        let starts = [0].into_iter().chain(self.ends.iter().copied());
+        starts.zip(&self.ends).map(|(start, end)| (self.keys.get(self.rows[start].0), &self.rows[start..*end]))
     }
 }
 
@@ -164,10 +192,7 @@ impl<'t> StoredAggregate<'t> {
     }
 
     fn partition(&self, rows: &Weighted) -> Result<Partition> {
-        let keys = self.encode_groups(&pick(rows.batch(), &self.aggregate.groups))?;
-        let mut rows: Vec<(usize, i64)> = rows.weights().iter().copied().enumerate().collect();
-        rows.sort_by_key(|(row, _)| keys.get(*row));
-        Ok(Partition { keys, rows })
+        Ok(Partition::new(self.encode_groups(&pick(rows.batch(), &self.aggregate.groups))?, rows.weights()))
     }
 
     fn arguments(&self, rows: &Weighted) -> Result<Vec<Column>> {
