@@ -6,6 +6,7 @@
 use crate::execute::admission::BASE_SLICE;
 use crate::execute::backend::Backend;
 use crate::execute::concurrency::RunSlots;
+use crate::execute::handover::Handover;
 use crate::execute::pipeline::RunPipeline;
 use crate::execute::worker::Workers;
 use crate::publish::claims::Claims;
@@ -83,8 +84,15 @@ impl Runner {
         let is_gateway = matches!(scope, Scope::All | Scope::WithoutPods);
         let sources = is_gateway.then(|| crate::report::source_freshness::run(cluster.clone(), shared.clone()));
         let slots = RunSlots::new(backend.capacity());
-        let executor =
-            Arc::new(Executor { cluster: cluster.clone(), backend, slots, claims: claims.clone(), name, attempts: Default::default() });
+        let executor = Arc::new(Executor {
+            cluster: cluster.clone(),
+            backend,
+            slots,
+            claims: claims.clone(),
+            name,
+            attempts: Default::default(),
+            changes: Default::default(),
+        });
         let executor_handle = Arc::downgrade(&executor);
         let scheduler = Scheduler::new(executor, sql, shared.clone(), scope);
         let mut tasks = vec![
@@ -228,7 +236,8 @@ impl Runner {
         let (mut slice, mut record) = (BASE_SLICE, RunRecord { windows: work.ranges.clone().unwrap_or_default(), ..RunRecord::default() });
         loop {
             let turn = executor.slots.admit(slice, true, false);
-            let done = executor.slots.take(&turn, false, executor.backend.execute(work, work.seen, &mut record, &turn)).await;
+            let handover = &mut Handover::default();
+            let done = executor.slots.take(&turn, false, executor.backend.execute(work, work.seen, &mut record, handover, &turn)).await;
             match turn.next_slice() {
                 Some(longer) => slice = longer,
                 None => return done.map(|_| record),

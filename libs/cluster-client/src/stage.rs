@@ -8,6 +8,7 @@ use super::version::MAX_CONCURRENT_CALLS;
 use bytes::Bytes;
 use common::edit::{RowEdit, length_while};
 use common::ids::{RunId, Seq, TabletId};
+use common::key::KeyRange;
 use common::schema::Table;
 use common::{Error, Result};
 use futures::stream::{self, FuturesUnordered, StreamExt, TryStreamExt};
@@ -54,7 +55,9 @@ async fn stage_parts(cluster: &Cluster, table: &Table, token: WriteToken<'_>, mu
         let Some(first) = RowEdit::unpack(&rest).next().transpose()? else { break };
         let part = parts.next().ok_or_else(exhausted)?;
         let tablet = view.tablet_at(table, first.key)?;
-        let edits = rest.split_to(length_while(&rest, |before, edit| before < PART_BYTES && tablet.range.contains(edit.key))?);
+        let takes_all = rest.len() <= PART_BYTES && tablet.range == KeyRange::ALL;
+        let fits = |before, edit: &RowEdit<'_>| before < PART_BYTES && tablet.range.contains(edit.key);
+        let edits = rest.split_to(if takes_all { rest.len() } else { length_while(&rest, fits)? });
         let request = StageRequest { target: None, run: token.run.0, part, edits, environment: token.environment.to_owned() };
         calls.push(stage_at(cluster, table, tablet.id, request));
         if calls.len() >= MAX_CONCURRENT_PARTS {

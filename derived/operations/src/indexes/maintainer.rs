@@ -24,8 +24,8 @@ use tokio::sync::Semaphore;
 
 /// The time between two updates. Each read through the index scans the changes since the last one.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(500);
-/// How long an update waits for the next cut of its table.
-const MAX_CUT_AGE: Duration = Duration::from_secs(10);
+/// How long an update waits for the next cut of its table. That exceeds the longest round, or overload would bring a second change scan.
+const MAX_CUT_AGE: Duration = Duration::from_secs(25);
 /// The pause after a failure.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The failures in a row from which on the status shows the error.

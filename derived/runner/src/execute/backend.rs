@@ -1,6 +1,7 @@
 //! Execution backends: a run executes in this process or in a worker process, under a timeout.
 
 use super::concurrency::Turn;
+use super::handover::Handover;
 use super::pipeline::{FailingRows, RunPipeline};
 use super::worker::{Task, Workers};
 use crate::run_spec::RunSpec;
@@ -47,18 +48,18 @@ impl Backend {
     ///
     /// # Errors
     /// The errors of the pipeline. Also fails if the run times out or its worker exits.
-    pub async fn execute(&self, work: &RunSpec, base: Seq, record: &mut RunRecord, turn: &Turn) -> Result<bool> {
+    pub async fn execute(&self, work: &RunSpec, base: Seq, record: &mut RunRecord, handover: &mut Handover, turn: &Turn) -> Result<bool> {
         let limit = timeout(work);
         match self {
             Self::InProcess(pipeline) => {
                 turn.begin();
                 // The future is large, and each caller would copy it on the stack.
-                tokio::time::timeout(limit, Box::pin(pipeline.execute(work, base, record))).await.map_err(|_| timed_out(limit))?
+                tokio::time::timeout(limit, Box::pin(pipeline.execute(work, base, record, handover))).await.map_err(|_| timed_out(limit))?
             }
             Self::Workers(workers) => {
-                let made = workers.execute(Task { work, base, record, is_audit: false }, limit, || turn.begin()).await;
+                let made = workers.execute(Task { work, base, record, handover, is_audit: false }, limit, || turn.begin()).await;
                 let made = made.ok_or_else(|| timed_out(limit))??;
-                *record = made.record;
+                (*record, handover.given) = (made.record, made.changes);
                 made.result
             }
         }
@@ -69,14 +70,14 @@ impl Backend {
     /// # Errors
     /// As [`Self::execute`].
     pub async fn audit(&self, work: &RunSpec, base: Seq, turn: &Turn) -> Result<FailingRows> {
-        let (limit, record) = (timeout(work), &RunRecord::default());
+        let (limit, record, handover) = (timeout(work), &RunRecord::default(), &Handover::default());
         match self {
             Self::InProcess(pipeline) => {
                 turn.begin();
                 tokio::time::timeout(limit, Box::pin(pipeline.audit(work, base))).await.map_err(|_| timed_out(limit))?
             }
             Self::Workers(workers) => {
-                let made = workers.execute(Task { work, base, record, is_audit: true }, limit, || turn.begin()).await;
+                let made = workers.execute(Task { work, base, record, handover, is_audit: true }, limit, || turn.begin()).await;
                 let made = made.ok_or_else(|| timed_out(limit))??;
                 made.result.map(|_| made.failing)
             }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | Find a process | `admission`, `concurrency`, `backend`, [`worker`]; `attempts` repeats a run that lacked memory |
 //! | Prepare | [`key_layout`], `facts`, `prepare` |
-//! | Compute a delta | `step` |
+//! | Compute a delta | `step`; `handover` passes its changes to readers |
 //! | Or recompute rows | `recompute` selects them, `evaluate` and `results` run the SQL, `rebuild` builds the state |
 //! | Compare and stage | `staging`, `in_process` or [`parallel`], [`data_tests`] |
 //! | Record | `ticks`, `stage_stats` |
@@ -18,6 +18,7 @@ pub(crate) mod concurrency;
 pub mod data_tests;
 pub(crate) mod evaluate;
 pub(crate) mod facts;
+pub(crate) mod handover;
 pub mod in_memory;
 pub(crate) mod in_process;
 pub mod key_layout;

@@ -4,6 +4,7 @@
 //! A large result is sorted on disk, or by the stage workers; see [`super::parallel`].
 
 use super::data_tests::stored_rows;
+use super::handover::Handover;
 use super::in_process::difference;
 use super::parallel::{self, Job};
 use super::prepare::{Preparation, Prepared};
@@ -74,9 +75,9 @@ impl RunPipeline {
     ///
     /// # Errors
     /// `InvalidArgument` for a faulty definition, `ResourceExhausted` if memory runs out, and the errors of cluster reads.
-    pub async fn execute(&self, work: &RunSpec, base: Seq, record: &mut RunRecord) -> Result<bool> {
+    pub async fn execute(&self, work: &RunSpec, base: Seq, record: &mut RunRecord, handover: &mut Handover) -> Result<bool> {
         let mut stages = Stages::begin(&self.cluster, "reach");
-        let changed = Box::pin(self.in_stages(work, base, record, &mut stages)).await;
+        let changed = Box::pin(self.in_stages(work, base, record, handover, &mut stages)).await;
         record.stages = stages.end(record.rows_changed);
         if work.attempt.footprint != Footprint::Normal && !record.execution.is_empty() {
             record.execution += ", with a smaller memory footprint after a failed attempt";
@@ -93,7 +94,14 @@ impl RunPipeline {
         Ok(found.into_iter().map(|(test, failing)| (digest(test), failing.rows as u64)).collect())
     }
 
-    async fn in_stages(&self, work: &RunSpec, base: Seq, record: &mut RunRecord, stages: &mut Stages) -> Result<bool> {
+    async fn in_stages(
+        &self,
+        work: &RunSpec,
+        base: Seq,
+        record: &mut RunRecord,
+        handover: &mut Handover,
+        stages: &mut Stages,
+    ) -> Result<bool> {
         if let Some(view) = work.inputs.iter().find(|input| input.table.spec.is_view()) {
             let (name, view) = (&work.table.name, &view.table.name);
             return Err(Error::invalid(format!("table '{name}': its input '{view}' has become a view: apply the project again")));
@@ -111,7 +119,7 @@ impl RunPipeline {
         let new_session = &|aged_at| self.session(work, aged_at);
         let cache = self.caches.take(work, base.version, max_delta_bytes);
         let mut preparation =
-            Preparation { base: &base, cache, session, aged_at, new_session, work, lookback: &lookback, plans, max_delta_bytes };
+            Preparation { base: &base, cache, session, aged_at, new_session, work, lookback: &lookback, plans, max_delta_bytes, handover };
         let method = Box::pin(preparation.run(record)).await?;
         let Preparation { session, aged_at, cache, .. } = preparation;
         let cache = matches!(method, Prepared::Delta(_)).then_some(cache);
@@ -121,7 +129,10 @@ impl RunPipeline {
         let max_result_bytes = self.share(RESULT_MEMORY_DIVISOR);
         let mut run = Run { base: &base, work, lookback: &lookback, record, stages, max_result_bytes, may_have_staged: false };
         let has_state_edits = match method {
-            Prepared::Delta(stepped) => Box::pin(run.apply(&session, *stepped)).await?,
+            Prepared::Delta(stepped) => {
+                handover.give(work, &stepped.changes);
+                Box::pin(run.apply(&session, *stepped)).await?
+            }
             Prepared::Rebuild(why, plan, inputs) => Box::pin(run.rebuild(session, why, (&plan, inputs.as_ref(), max_delta_bytes))).await?,
             Prepared::Recompute(refresh) => Box::pin(run.without_state(session, refresh.as_ref())).await?,
         };

@@ -1,6 +1,7 @@
 //! Carries out a [`Plan`] as far as it can be given up: computes the delta, or finds the rows to recompute. Nothing is staged.
 
 use super::facts::gather;
+use super::handover::Handover;
 use super::recompute::appended::NewRows;
 use super::recompute::keys::{DirtyKeys, Key};
 use super::recompute::method::Refresh;
@@ -52,6 +53,8 @@ pub struct Preparation<'a> {
     pub cache: TableCache,
     /// The bytes that a delta may hold.
     pub max_delta_bytes: usize,
+    /// The changes of some inputs.
+    pub handover: &'a Handover,
 }
 
 impl Preparation<'_> {
@@ -89,7 +92,8 @@ impl Preparation<'_> {
         let planned = self.plans.cached(&self.session, work, lookback).await?;
         let Some(plan) = planned.ok().filter(|plan| stamp_of(plan) == last.stamp) else { return Ok(Err(Reason::NoState)) };
         let costs = if work.is_streaming { costs.under_stream() } else { costs };
-        let attempt = Attempt { base: self.base, work, lookback, plan: &plan, costs, max_bytes: self.max_delta_bytes };
+        let attempt =
+            Attempt { base: self.base, work, lookback, plan: &plan, costs, max_bytes: self.max_delta_bytes, handover: self.handover };
         let stepped = attempt.run(&self.session, inputs, &mut self.cache, record).await?;
         Ok(stepped.inspect(|_| vouch(record, work, &plan, inputs.with_scans(last.lookups))))
     }

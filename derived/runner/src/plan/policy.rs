@@ -25,6 +25,9 @@ const MIN_DEFERRED_INDEX_ROWS: u64 = 1_000_000;
 /// A table that is this many times smaller than another is assumed to change rarely.
 const RARE_CHANGE_RATIO: u64 = 100;
 
+/// The rows of a view from which its index waits for a lookup that needs it. Each update of a view without a declared key changes a row
+/// key, and so two entries, while a projection of its other columns often cancels the update before any lookup.
+pub const MIN_LAZILY_INDEXED_ROWS: u64 = 100_000;
 /// The variable with which tests replace the choice by cost: `delta`, `keys`, `whole` or `random`.
 const TEST_VARIABLE: &str = "STELE_TEST_REFRESH_PATH";
 static TEST_PATH: LazyLock<Option<String>> = LazyLock::new(|| std::env::var(TEST_VARIABLE).ok());

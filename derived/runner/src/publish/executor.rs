@@ -12,6 +12,7 @@ use super::gates::{self, Step};
 use crate::execute::attempts::{self, AttemptHistory};
 use crate::execute::backend::Backend;
 use crate::execute::concurrency::{RunSlots, Turn, is_batched, publish_delay};
+use crate::execute::handover::{Handover, RecentChanges};
 use crate::plan::lookback;
 use crate::run_spec::{Attempt, PinnedInput, RunSpec};
 use cluster_client::Cluster;
@@ -46,6 +47,8 @@ pub struct Executor {
     pub name: String,
     /// The tables whose runs have needed several attempts.
     pub attempts: AttemptHistory,
+    /// The changes of its latest deltas, for the runs of their readers.
+    pub changes: RecentChanges,
 }
 
 /// How a run ended.
@@ -137,12 +140,22 @@ impl Executor {
     async fn execute_and_publish(&self, work: &RunSpec, claim: &Claim, record: &mut RunRecord, turn: &Turn) -> Result<()> {
         // A worker's reads are not this gateway's, and its error does not say of which table they were.
         let suspect = |e: &Error| work.tables().for_each(|table| self.cluster.suspect(table, e));
-        let changed =
-            self.slots.take(turn, is_batched(work), self.backend.execute(work, claim.base, record, turn)).await.inspect_err(suspect)?;
+        let mut handover = Handover { received: self.changes.for_run(work), is_wanted: self.has_readers(&work.table), given: None };
+        let run = self.backend.execute(work, claim.base, record, &mut handover, turn);
+        let changed = self.slots.take(turn, is_batched(work), run).await.inspect_err(suspect)?;
         if let Some(wait) = publish_delay(self.cluster.clock().monotonic(), self.claims.live().len()).filter(|_| is_batched(work)) {
             tokio::time::sleep(wait).await;
         }
-        self.publish(work, claim, changed, record).await
+        self.publish(work, claim, changed, record).await?;
+        if changed {
+            self.changes.add(&work.table, record.version, handover.given.filter(|_| record.version == claim.base.next()));
+            self.apply(&work.table, record.version).await;
+        }
+        Ok(())
+    }
+
+    fn has_readers(&self, table: &Table) -> bool {
+        self.cluster.catalog().cuts.nodes.values().any(|node| node.dependencies.inputs.contains(&table.id))
     }
 
     async fn claim(&self, work: &RunSpec, lookback: &RangeSet) -> Result<Claim> {
@@ -214,9 +227,6 @@ impl Executor {
         gates::pass(&self.name, Step::Published).await;
         record.status = if changed && !record.is_state_only { "published" } else { "unchanged" }.into();
         record.version = version;
-        if changed {
-            self.apply(&work.table, version).await;
-        }
         Ok(())
     }
 

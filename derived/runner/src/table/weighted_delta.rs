@@ -9,11 +9,10 @@ use super::snapshot::{MAX_KEYS, TargetSnapshot};
 use super::stored_row::StoredRow;
 use crate::run_spec::RunSpec;
 use bytes::Bytes;
-use common::key::KeyRange;
+use common::key::{KeyRange, PartRef};
 use common::row::Row;
 use common::schema::Table;
 use common::time::{Micros, TimeRange};
-use common::value::Value;
 use delta::{Abandoned, Weighted};
 use futures::TryStreamExt;
 use quick_cache::unsync::Cache;
@@ -90,7 +89,7 @@ impl<'a> StoredRows<'a> {
         if work.ranges.is_none() && has_tie_break(&work.table) != work.key_layout.is_empty() {
             self.verify_updates(&mut changes, sole).await?;
         }
-        let (mut added, mut removed) = (Output::default(), Output::default());
+        let (mut added, mut removed) = (encoded.empty_like(), encoded.empty_like());
         if has_tie_break(&work.table) {
             self.number(&changes, &mut added, &mut removed).await?;
         } else {
@@ -107,7 +106,9 @@ impl<'a> StoredRows<'a> {
     /// Marks the updates of sole rows. It reads the keys of the other updates, to find out whether theirs are.
     async fn verify_updates(&mut self, changes: &mut [Change<'_>], sole: &mut SoleRows) -> Result<()> {
         let (table, mut unknown) = (self.base.table, Vec::new());
-        let mut keyed = changes.iter_mut().map(|change| Ok((key_hash(table, change.row.key)?, change))).collect::<Result<Vec<_>>>()?;
+        let (prefix, mut scratch) = (table.key_schema().prefix().len(), Vec::new());
+        let keyed = changes.iter_mut().map(|change| Ok((key_hash(table, change.row.key, prefix, &mut scratch)?, change)));
+        let mut keyed = keyed.collect::<Result<Vec<_>>>()?;
         for of_key in keyed.chunk_by_mut(|a, b| a.0 == b.0) {
             match of_key {
                 [(hash, a), (_, b)] if matches!((a.weight, b.weight), (1, -1) | (-1, 1)) => match sole.0.get(hash) {
@@ -223,13 +224,15 @@ fn net_changes<'r>(encoded: &'r Output, weights: &[i64]) -> Vec<Change<'r>> {
     changes
 }
 
-/// See [`SoleRows`].
-fn key_hash(table: &Table, key: &[u8]) -> Result<KeyHash> {
-    if !has_tie_break(table) {
+/// See [`SoleRows`]. The parts of the key follow `prefix` bytes.
+fn key_hash(table: &Table, key: &[u8], prefix: usize, scratch: &mut Vec<u8>) -> Result<KeyHash> {
+    let Some((tie, others)) = table.key.split_last().filter(|_| has_tie_break(table)) else {
         return Ok(KeyHash(xxh3_128(key).to_be_bytes()));
-    }
-    match table.key_schema().decode(key)?.pop().flatten() {
-        Some(Value::Bytes(ref tie)) if let Some(hash) = tie.first_chunk() => Ok(KeyHash(*hash)),
+    };
+    let mut rest = key.get(prefix..).unwrap_or_default();
+    others.iter().try_for_each(|part| part.codec.decode(&mut rest).map(drop))?;
+    match tie.codec.decode_ref(&mut rest, scratch)? {
+        Some(PartRef::Bytes(tie)) if let Some(hash) = tie.first_chunk() => Ok(KeyHash(*hash)),
         _ => Err(Abandoned::Failed("a row key has no key hash".into())),
     }
 }

@@ -1,5 +1,6 @@
 //! Input deltas: reads the rows of a run's inputs that changed between its cursors and its pins, as weighted rows.
 
+use crate::execute::handover::Handover;
 use crate::run_spec::{PinnedInput, RunSpec};
 use bytes::Bytes;
 use cluster_client::Cluster;
@@ -33,6 +34,12 @@ pub(super) struct Piece {
 }
 
 impl Piece {
+    /// All changes of an input, if its own runs have handed them over and they fit one step.
+    pub fn handed_over(handover: &Handover, input: &PinnedInput, columns: &[String], max_bytes: usize) -> Option<Self> {
+        let rows = handover.changes_of(&input.table, &schema_of(input, columns).ok()?)?;
+        (rows.bytes() + rows.len() * BYTES_PER_IMAGE <= max_bytes).then_some(Self { rows, last: None })
+    }
+
     pub fn is_last(&self) -> bool {
         self.last.is_none()
     }

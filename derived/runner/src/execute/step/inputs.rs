@@ -2,8 +2,9 @@
 
 use super::caches::{InputCaches, MAX_LOOKUPS_PER_INPUT};
 use crate::execute::key_layout::InputLayout;
-use crate::plan::policy::defers_index;
+use crate::plan::policy::{MIN_LAZILY_INDEXED_ROWS, defers_index};
 use crate::run_spec::{PinnedInput, RunSpec};
+use crate::table::encode::has_tie_break;
 use bytes::Bytes;
 use cluster_client::Cluster;
 use common::key::KeyRange;
@@ -182,7 +183,14 @@ impl RunInputs {
     pub fn needs_index(&self, index: &WantedIndex) -> bool {
         let rows = |table: &str| self.readers.get(table).map_or(0, KeyedReader::table_rows);
         let has_changed = |table: &str| self.images.get(table).is_some_and(|images| *images > 0);
-        index.causes.iter().any(|cause| has_changed(cause) || !defers_index(rows(&index.table), rows(cause)))
+        let is_due = |cause: &String| has_changed(cause) || !defers_index(rows(&index.table), rows(cause));
+        !self.is_indexed_lazily(&index.table) && index.causes.iter().any(is_due)
+    }
+
+    /// Whether a table gets an index only after a lookup has scanned it.
+    fn is_indexed_lazily(&self, name: &str) -> bool {
+        self.tables.iter().any(|table| table.name == name && has_tie_break(table))
+            && self.readers.get(name).is_some_and(|reader| reader.table_rows() >= MIN_LAZILY_INDEXED_ROWS)
     }
 
     /// Adds the lookups that needed a scan to the `known` ones, so that they get an index. The plan does not list rare ones, such as the
@@ -236,6 +244,26 @@ impl AccessPaths for RunInputs {
 
     fn is_sliced(&self, table: &str) -> bool {
         self.readers.get(table).is_some_and(KeyedReader::is_sliced)
+    }
+}
+
+/// The access paths by which a delta is estimated. An index that waits for its first lookup counts as built: that lookup may never come,
+/// and the budget allows one scan.
+pub(super) struct ExpectedPaths<'a>(pub &'a RunInputs);
+
+impl AccessPaths for ExpectedPaths<'_> {
+    fn access(&self, table: &str, columns: &[String]) -> Access {
+        let access = self.0.access(table, columns);
+        let is_expected = access.path == Path::Scan && !columns.is_empty() && self.0.is_indexed_lazily(table);
+        if is_expected { Access { path: Path::Index, rows_per_key: 1.0, ..access } } else { access }
+    }
+
+    fn is_ordered(&self, table: &str, columns: &[String], column: &str) -> bool {
+        self.0.is_ordered(table, columns, column)
+    }
+
+    fn is_sliced(&self, table: &str) -> bool {
+        self.0.is_sliced(table)
     }
 }
 

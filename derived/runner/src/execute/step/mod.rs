@@ -22,6 +22,7 @@ pub use caches::{TableCache, TableCaches};
 pub use inputs::RunInputs;
 pub use plans::{DeltaPlans, stamp_of};
 
+use crate::execute::handover::Handover;
 use crate::plan::policy::{Costs, MAX_DELTA_ROWS};
 use crate::plan::reason::Reason;
 use crate::run_spec::RunSpec;
@@ -30,7 +31,7 @@ use crate::table::state::StoredState;
 use crate::table::weighted_delta::{Applied, SoleRows, StoredRows};
 use backlog::Backlog;
 use bytes::Bytes;
-use changes::{ChangeReader, changed, rows_written};
+use changes::{ChangeReader, Piece, changed, rows_written};
 use common::time::Micros;
 use common::version::RangeSet;
 use common::{ErrorKind, Result};
@@ -38,6 +39,7 @@ use datafusion::arrow::array::{BooleanArray, RecordBatch};
 use datafusion::arrow::compute::filter_record_batch;
 use datafusion::execution::session_state::SessionState;
 use delta::{Abandoned, Budget, ClockMove, DeltaPlan, StateEdits, Weighted};
+use inputs::ExpectedPaths;
 use merge::MergeStep;
 use protocol::catalog::RunRecord;
 use query::enable_fast_path;
@@ -60,7 +62,9 @@ type Changes = BTreeMap<String, Weighted>;
 pub struct Stepped {
     /// The changed row images of the inputs.
     pub images: u64,
-    /// The rows that the SQL's result has gained.
+    /// The changes of the SQL's result.
+    pub changes: Weighted,
+    /// The rows that it has gained.
     pub added: RecordBatch,
     /// The edits of the visible rows.
     pub rows: Applied,
@@ -84,6 +88,8 @@ pub struct Attempt<'a> {
     pub costs: Costs,
     /// Limits the bytes that it holds.
     pub max_bytes: usize,
+    /// The changes of some inputs.
+    pub handover: &'a Handover,
 }
 
 impl Attempt<'_> {
@@ -138,7 +144,11 @@ impl Attempt<'_> {
         let max_images = self.costs.max_changes(rows_written(work));
         for (input, since) in changed(work).collect::<Vec<_>>() {
             let Some((name, columns)) = tables.get_key_value(&input.table.name) else { continue };
-            let piece = match ChangeReader::open(cluster, work, input, columns, false)?.next(piece_bytes, max_images).await {
+            let piece = match Piece::handed_over(self.handover, input, columns, piece_bytes) {
+                Some(all) => Ok(all),
+                None => ChangeReader::open(cluster, work, input, columns, false)?.next(piece_bytes, max_images).await,
+            };
+            let piece = match piece {
                 Err(e) if e.kind == ErrorKind::ChangesLost => return Ok(Some(format!("changes of {name} are lost"))),
                 piece => piece?,
             };
@@ -152,11 +162,11 @@ impl Attempt<'_> {
             small.extend(piece.is_last().then(|| (name.clone(), piece.rows)));
         }
         work.inputs.iter().for_each(|input| inputs.advance(work, input, None));
-        let mut estimate = self.plan.estimate(&counts, inputs);
+        let mut estimate = self.plan.estimate(&counts, &ExpectedPaths(inputs));
         // Samples cost more than a small delta, so only a rebuild has to be justified by them.
         if !self.costs.admits(estimate) {
             inputs.sample().await;
-            estimate = self.plan.estimate(&counts, inputs);
+            estimate = self.plan.estimate(&counts, &ExpectedPaths(inputs));
         }
         record.estimated_rows = Some(estimate);
         Ok((!self.costs.admits(estimate)).then(|| format!("a delta would read about {estimate} rows, so a rebuild is cheaper")))
@@ -224,7 +234,7 @@ impl Attempt<'_> {
         let next_tick = if self.work.ticks() { step.next_tick(to, horizon).await.unwrap_or(to) } else { Micros::MAX };
         let is_added: BooleanArray = weights.iter().map(|weight| Some(*weight > 0)).collect();
         let (images, added) = (inputs.images.values().sum(), filter_record_batch(changes.batch(), &is_added)?);
-        Ok((Stepped { images, added, rows: rows?, state: Default::default(), next_tick }, step.finish()?.state))
+        Ok((Stepped { images, changes, added, rows: rows?, state: Default::default(), next_tick }, step.finish()?.state))
     }
 
     fn explain(&self, abandoned: Abandoned) -> Reason {

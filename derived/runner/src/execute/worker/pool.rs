@@ -3,6 +3,7 @@
 use super::budget::{Budget, MemoryShares, RunLimit};
 use super::process::Worker;
 use super::wire::{RunRequest, RunResponse};
+use crate::execute::handover::Handover;
 use crate::run_spec::RunSpec;
 use cluster_client::Cluster;
 use common::Result;
@@ -36,6 +37,7 @@ pub(crate) struct Task<'a> {
     pub work: &'a RunSpec,
     pub base: Seq,
     pub record: &'a RunRecord,
+    pub handover: &'a Handover,
     pub is_audit: bool,
 }
 
@@ -89,15 +91,16 @@ impl Workers {
         tokio::time::timeout(limit, self.execute_now(task, memory)).await.ok()
     }
 
-    async fn execute_now(&self, Task { work, base, record, is_audit }: Task<'_>, limit: RunLimit) -> Result<RunResponse> {
+    async fn execute_now(&self, Task { work, base, record, handover, is_audit }: Task<'_>, limit: RunLimit) -> Result<RunResponse> {
         let memory = limit.bytes;
         loop {
             let mut worker = self.idle(memory, work).map_or_else(|| Worker::start(work.small, memory), Ok)?;
             let catalog = self.cluster.catalog();
             let mut request = RunRequest::new(work.clone(), &catalog, memory, base, record.clone());
             (request.cgroup, request.is_audit) = (self.cgroup.clone(), is_audit);
+            (request.received, request.hands_over) = (handover.received.iter().map(|(input, _)| *input).collect(), handover.is_wanted);
             // One that has ended in peace just now has done nothing.
-            let Some(made) = worker.execute(&self.cluster, request, catalog, limit).await? else { continue };
+            let Some(made) = worker.execute(&self.cluster, (request, handover), catalog, limit).await? else { continue };
             let RunRecord { method, rows_changed, state_rows_changed, .. } = made.record;
             let is_hot = work.is_streaming && method == Some(RunMethod::Delta) && rows_changed + state_rows_changed >= MIN_RESERVING_ROWS;
             self.with(|idle| {

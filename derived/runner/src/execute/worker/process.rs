@@ -2,6 +2,8 @@
 
 use super::budget::RunLimit;
 use super::wire::{Message, RunRequest, RunResponse, part_for};
+use crate::execute::handover::Handover;
+use bytes::Bytes;
 use cluster_client::Cluster;
 use common::{Error, Reason, Result};
 use futures::{SinkExt, StreamExt};
@@ -46,14 +48,18 @@ impl Worker {
     pub async fn execute(
         &mut self,
         cluster: &Arc<Cluster>,
-        request: RunRequest,
+        (request, handover): (RunRequest, &Handover),
         sent: Arc<Catalog>,
         limit: RunLimit,
     ) -> Result<Option<RunResponse>> {
         let work = request.work.clone();
-        let answer = match self.send(&Message::Make(Box::new(request))).await {
+        let answer = match self.send_request(request, handover).await {
             Ok(()) => self.answer(cluster, &work, sent).await?,
             Err(_) => None,
+        };
+        let answer = match answer {
+            Some(made) if made.has_changes => self.frame().await.map(|changes| RunResponse { changes: Some(changes), ..made }),
+            other => other,
         };
         match answer {
             Some(made) => Ok(Some(made)),
@@ -73,7 +79,7 @@ impl Worker {
     ) -> Result<Option<RunResponse>> {
         loop {
             tokio::select! {
-                answer = self.child.output.next() => return answer.and_then(std::result::Result::ok).map(|made| decode(&made)).transpose(),
+                answer = self.frame() => return answer.map(|made| decode(&made)).transpose(),
                 newer = cluster.catalog_after(sent.version) => {
                     if !Arc::ptr_eq(&sent.tablets, &newer.tablets) || !sent.servers.ptr_eq(&newer.servers) {
                         // If it cannot be told any more, there is no answer either.
@@ -85,8 +91,24 @@ impl Worker {
         }
     }
 
+    async fn frame(&mut self) -> Option<Bytes> {
+        Some(self.child.output.next().await?.ok()?.freeze())
+    }
+
+    async fn send_request(&mut self, request: RunRequest, handover: &Handover) -> Result<()> {
+        self.send(&Message::Make(Box::new(request))).await?;
+        for (_, changes) in &handover.received {
+            self.send_frame(changes.clone()).await?;
+        }
+        Ok(())
+    }
+
     async fn send(&mut self, message: &Message) -> Result<()> {
-        self.child.input.send(encode(message)?).await.map_err(|e| Error::unavailable(format!("cannot send to the worker process: {e}")))
+        self.send_frame(encode(message)?).await
+    }
+
+    async fn send_frame(&mut self, frame: Bytes) -> Result<()> {
+        self.child.input.send(frame).await.map_err(|e| Error::unavailable(format!("cannot send to the worker process: {e}")))
     }
 }
 

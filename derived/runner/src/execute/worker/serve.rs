@@ -1,6 +1,7 @@
 //! The main loop of a worker process: reads requests from stdin, executes them, and writes responses to stdout.
 
 use super::wire::{Message, RunRequest, RunResponse};
+use crate::execute::handover::Handover;
 use crate::execute::pipeline::{FailingRows, RunPipeline};
 use cluster_client::{CatalogFeed, Cluster};
 use common::time::SystemClock;
@@ -51,7 +52,7 @@ pub async fn serve() -> Result<()> {
     let (cluster, shown) = Cluster::shown(&RuntimeEnv::machine(SystemClock::shared()));
     let mut requests = listen(shown)?;
     let (mut pipeline, mut made): (Option<(u64, RunPipeline)>, u32) = (None, 0);
-    while let Ok(Some(request)) = tokio::time::timeout(IDLE_TIMEOUT, requests.recv()).await {
+    while let Ok(Some((request, mut handover))) = tokio::time::timeout(IDLE_TIMEOUT, requests.recv()).await {
         let RunRequest { memory, cgroup, work, base, mut record, is_audit, .. } = *request;
         let (_, pipeline) = match pipeline.take().filter(|(bytes, _)| *bytes == memory) {
             Some(same) => pipeline.insert(same),
@@ -63,11 +64,11 @@ pub async fn serve() -> Result<()> {
         let mut failing = FailingRows::new();
         let result = match is_audit {
             true => pipeline.audit(&work, base).await.map(|found| failing = found).map(|()| false),
-            false => pipeline.execute(&work, base, &mut record).await,
+            false => pipeline.execute(&work, base, &mut record, &mut handover).await,
         };
         let small = work.small;
         drop(work);
-        answer(&RunResponse { record, result, failing })?;
+        answer(&RunResponse { record, result, failing, has_changes: handover.given.is_some(), changes: handover.given })?;
         made += 1;
         // To ask the system takes as long as a part of a small run.
         if (!small || made.is_multiple_of(SMALL_RUNS_PER_MEMORY_CHECK)) && held_bytes() > MAX_RETAINED_BYTES.min(memory / 2) {
@@ -84,14 +85,17 @@ fn within(memory: u64, cluster: &Arc<Cluster>) -> Result<RunPipeline> {
 }
 
 /// Takes what the gateway says, on a thread of its own: whatever the others do, the process ends when the gateway does.
-fn listen(shown: CatalogFeed) -> Result<mpsc::Receiver<Box<RunRequest>>> {
+fn listen(shown: CatalogFeed) -> Result<mpsc::Receiver<(Box<RunRequest>, Handover)>> {
     let (requests, taken) = mpsc::channel(1);
     let listen = move || {
-        while let Some(message) = pipe::read(&mut stdin().lock()) {
+        let frame = || pipe::read(&mut stdin().lock());
+        while let Some(message) = frame() {
             match decode(&message) {
                 Ok(Message::Make(mut request)) => {
                     shown.show(request.take_catalog());
-                    if requests.blocking_send(request).is_err() {
+                    let Some(received) = request.received.iter().map(|input| Some((*input, frame()?.into()))).collect() else { break };
+                    let handover = Handover { received, is_wanted: request.hands_over, given: None };
+                    if requests.blocking_send((request, handover)).is_err() {
                         break;
                     }
                 }
@@ -112,5 +116,6 @@ fn listen(shown: CatalogFeed) -> Result<mpsc::Receiver<Box<RunRequest>>> {
 fn answer(made: &RunResponse) -> Result<()> {
     let mut out = stdout().lock();
     pipe::write(&mut out, &encode(made)?)?;
+    made.changes.iter().try_for_each(|changes| pipe::write(&mut out, changes))?;
     pipe::flush(&mut out)
 }

@@ -1,7 +1,10 @@
 //! The wire protocol between a gateway and its workers: length-prefixed JSON documents over the worker's stdin and stdout.
+//!
+//! Changes that are [handed over](crate::execute::handover) follow their document, each in a frame of its own.
 
 use crate::execute::pipeline::FailingRows;
 use crate::run_spec::RunSpec;
+use bytes::Bytes;
 use common::Result;
 use common::ids::{Seq, TableId};
 use common::version::RangeSet;
@@ -39,6 +42,12 @@ pub struct RunRequest {
     /// Whether it asks for [`crate::execute::pipeline::RunPipeline::audit`] instead.
     #[serde(default)]
     pub is_audit: bool,
+    /// The input of each frame that follows.
+    #[serde(default)]
+    pub received: Vec<TableId>,
+    /// Whether the run's changes are wanted.
+    #[serde(default)]
+    pub hands_over: bool,
 }
 
 impl RunRequest {
@@ -47,7 +56,7 @@ impl RunRequest {
     pub fn new(work: RunSpec, catalog: &Catalog, memory: u64, base: Seq, record: RunRecord) -> Self {
         let mut part = part_for(&work, catalog);
         part.tables = part.tables.all().filter(|table| work.tables().all(|own| own.id != table.id)).cloned().collect();
-        Self { catalog: part, memory, cgroup: None, work, base, record, is_audit: false }
+        Self { catalog: part, memory, cgroup: None, work, base, record, is_audit: false, received: Vec::new(), hands_over: false }
     }
 
     /// Takes out all that it needs of the catalog.
@@ -68,6 +77,12 @@ pub struct RunResponse {
     /// The result of an audit.
     #[serde(default)]
     pub failing: FailingRows,
+    /// Whether a frame with `changes` follows.
+    #[serde(default)]
+    pub has_changes: bool,
+    /// The changes of a delta.
+    #[serde(skip)]
+    pub changes: Option<Bytes>,
 }
 
 /// What of a catalog a work needs: its tables, the indexes of its inputs, where their tablets are, and the versions that can be read.

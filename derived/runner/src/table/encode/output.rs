@@ -105,6 +105,12 @@ impl Output {
         self.slots.reserve(rows);
     }
 
+    /// No rows, with room for as many as it has.
+    #[must_use]
+    pub fn empty_like(&self) -> Self {
+        Self { data: Vec::with_capacity(self.data.len()), slots: Vec::with_capacity(self.slots.len()) }
+    }
+
     /// Bytes of all keys and cells.
     #[must_use]
     pub fn bytes(&self) -> usize {
