@@ -30,5 +30,7 @@ pub(crate) use rate_limiter::RateLimiter;
 pub(crate) use retain::{AGE_SLACK, Below, Between, Retention};
 pub(crate) use snapshot_list::SnapshotList;
 pub(crate) use space::{kept_bytes, sorted_runs};
-pub(crate) use strategy::{Choice, MAX_SLICES, MergePlan, PickerInput, Strategy, Trigger, keys_meet, months_until, next_base, purge_step};
+pub(crate) use strategy::{
+    Choice, MAX_SLICES, MergePlan, PickerInput, Strategy, Trigger, beside_base, keys_meet, months_until, next_base, purge_step,
+};
 pub(crate) use worker::{flush, merge};

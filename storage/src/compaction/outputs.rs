@@ -78,11 +78,22 @@ impl Outputs {
     ///
     /// All calls together may name at most [`MAX_OPEN`] slices.
     pub(crate) async fn add_columns(&mut self, slice: SliceKey, run: &ColumnRun<'_>) -> Result<()> {
-        if run.keys.is_empty() {
+        self.add_columns_and_deletes(slice, run, &[]).await
+    }
+
+    /// Also adds rows without cells, to the same SSTable. Their keys must rise among themselves.
+    pub(super) async fn add_columns_and_deletes(&mut self, slice: SliceKey, run: &ColumnRun<'_>, deletes: &[RawRow]) -> Result<()> {
+        if run.keys.is_empty() && deletes.is_empty() {
             return Ok(());
         }
         let slicer = self.target.slicer.clone();
         let open = self.open(slice).await?;
+        for row in deletes {
+            open.add(row, slicer.event_time(&row.key)).await?;
+        }
+        if run.keys.is_empty() {
+            return Ok(());
+        }
         for (key, timestamp) in run.keys.iter().zip(run.timestamps) {
             let time = slicer.event_time(key);
             open.see_time(time);

@@ -100,8 +100,15 @@ impl Retention {
         }
         let kept: Vec<_> = cells.into_iter().zip(keep).filter_map(|(cell, keep)| keep.then_some(cell)).collect();
         let kept = join_parts(kept, &self.points, below, |from, to| (self.between)(&row.key, from, to));
-        let deletes = self.deletes(std::mem::take(&mut row.deletes), &kept, below);
+        let deletes = self.deletes(std::mem::take(&mut row.deletes), |delete| delete.seq >= below || hides(delete, &kept));
         RawRow { cells: kept, deletes, ..row }
+    }
+
+    /// What stays of a row that has only deletes of the whole row here. The merge also keeps its cells of the seq `kept`, if any.
+    pub(super) fn apply_to_deletes(&self, mut row: RawRow, kept: Option<Seq>) -> RawRow {
+        let may_hide = |delete: &RawDelete| kept.is_some_and(|seq| seq < delete.seq) || delete.seq >= (self.below)(&row.key);
+        row.deletes = self.deletes(std::mem::take(&mut row.deletes), may_hide);
+        row
     }
 
     /// Marks the cells that are visible at `point`.
@@ -121,19 +128,15 @@ impl Retention {
     }
 
     /// Of equal deletes that no point separates the highest decides; one that hides nothing any more has done its work.
-    fn deletes(&self, mut deletes: Vec<RawDelete>, cells: &[RawCell], below: Seq) -> Vec<RawDelete> {
+    fn deletes(&self, mut deletes: Vec<RawDelete>, may_hide: impl Fn(&RawDelete) -> bool) -> Vec<RawDelete> {
         deletes.sort_by(|a, b| (&a.what, b.seq).cmp(&(&b.what, a.seq)));
-        let mut kept: Vec<RawDelete> = Vec::with_capacity(deletes.len());
         let mut last: Option<RawDelete> = None;
-        for delete in deletes {
+        deletes.retain(|delete| {
             let shadowed = last.as_ref().is_some_and(|l| l.what == delete.what && !self.points.separate(delete.seq, l.seq));
-            let done = delete.seq <= self.points.floor() && delete.seq < below && !hides(&delete, cells);
             last = Some(delete.clone());
-            if !shadowed && !done {
-                kept.push(delete);
-            }
-        }
-        kept
+            !shadowed && (delete.seq > self.points.floor() || may_hide(delete))
+        });
+        deletes
     }
 }
 

@@ -1,5 +1,7 @@
 //! Merging memtables and SSTables by row key.
 
+mod unread;
+
 use super::range_tombstones::FragmentedTombstones;
 use crate::event_time::EventTimes;
 use crate::memtable::{Memtable, MemtableCursor};
@@ -17,6 +19,7 @@ use std::collections::HashMap;
 use std::fmt::Debug;
 use std::ops::Deref;
 use std::sync::Arc;
+pub(crate) use unread::RowPart;
 
 /// What a read looks into; holding it keeps all of it readable.
 #[derive(Clone, Debug)]
@@ -269,30 +272,8 @@ impl<R: Deref<Target = Reader> + Clone + Debug> Merge<R> {
         Ok(passed)
     }
 
-    /// The window that comes next, the number of its first rows that no other source has, and its SSTable. `None` if there are no such
-    /// rows, or if a row-range delete or a cap on seqs may hide their cells. The scan must run forward.
-    pub(crate) async fn peek_unmerged(&mut self) -> Result<Option<(&Window, usize, &Reader)>> {
-        self.begin().await?;
-        let Some(((Next::Rows(window), source), others)) = self.heads.split_last() else { return Ok(None) };
-        let rows = window.before(others.last().map(|(next, _)| next.key(false)), false);
-        let is_whole = rows > 0 && self.covers.fragments().is_empty();
-        Ok(source.sstable().filter(|table| is_whole && table.entry().caps.is_none()).map(|table| (window, rows, &**table)))
-    }
-
-    /// Consumes rows of the last [`Self::peek_unmerged`].
-    pub(crate) async fn skip_unmerged(&mut self, rows: usize) -> Result<()> {
-        if let Some((Next::Rows(window), source)) = self.heads.last_mut() {
-            source.skip(rows);
-            window.pass(rows, false);
-            if window.rows.is_empty() {
-                return self.renew().await;
-            }
-        }
-        self.sift();
-        Ok(())
-    }
-
-    async fn begin(&mut self) -> Result<()> {
+    /// Opens the sources. The methods of [`unread`] need that first.
+    pub(crate) async fn begin(&mut self) -> Result<()> {
         if let Some(sources) = self.covering.take() {
             self.covers = FragmentedTombstones::new(sources.range_deletes(self.scan.at).await?);
         }
@@ -396,16 +377,21 @@ impl<R: Deref<Target = Reader> + Clone + Debug> Merge<R> {
     fn sift(&mut self) {
         let Some(moved) = self.heads.len().checked_sub(1) else { return };
         if moved > 0 && self.before(&self.heads[moved - 1].0, &self.heads[moved].0) {
-            let (next, source) = self.heads.remove(moved);
-            let at = self.heads.partition_point(|(head, _)| self.before(&next, head));
-            self.heads.insert(at, (next, source));
+            let (key, order) = (self.heads[moved].0.key(self.scan.reverse), self.order());
+            let at = self.heads[..moved - 1].partition_point(|(head, _)| key.cmp(head.key(self.scan.reverse)) == order);
+            self.heads[at..].rotate_right(1);
         }
     }
 
     /// Whether `a` comes before `b` in the scan's order.
     fn before(&self, a: &Next, b: &Next) -> bool {
         let reverse = self.scan.reverse;
-        a.key(reverse).cmp(b.key(reverse)) == if reverse { Ordering::Greater } else { Ordering::Less }
+        a.key(reverse).cmp(b.key(reverse)) == self.order()
+    }
+
+    /// How a key compares with a later one of the scan.
+    fn order(&self) -> Ordering {
+        if self.scan.reverse { Ordering::Greater } else { Ordering::Less }
     }
 }
 

@@ -2,9 +2,13 @@
 
 use super::harness::{World, changes, family, values};
 use crate::{Engine, Tablet};
+use bytes::Bytes;
 use common::edit::{EditCell, RowEdit};
 use common::ids::{RunId, Seq};
+use common::key::KeyRange;
+use common::row::{ReadSpec, Row};
 use common::schema::{GcRule, TableKind};
+use futures::TryStreamExt;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,6 +74,20 @@ impl View {
     async fn check(&self, version: u64) {
         let expected: Vec<_> = self.versions[version as usize].iter().map(|(key, run)| format!("{key}={run}")).collect();
         assert!(values(&self.tablet, Seq(version)).await == expected, "version {version} of {}", self.newest());
+        self.check_many(version, |key| KeyRange::single(key.as_bytes()), version.is_multiple_of(2)).await;
+        self.check_many(version, |key| KeyRange::new(key.to_owned(), Some(format!("{key}~").into())), false).await;
+    }
+
+    /// Reads every third key in one request.
+    async fn check_many(&self, version: u64, range_of: fn(&str) -> KeyRange, reverse: bool) {
+        let mut keys: Vec<_> = (version % 3..KEYS).step_by(3).map(|key| format!("{key:04}")).collect();
+        let spec = ReadSpec { ranges: keys.iter().map(|key| range_of(key)).collect(), reverse, ..ReadSpec::default() };
+        let found: Vec<Row> = self.tablet.read(spec, Seq(version)).unwrap().try_concat().await.unwrap();
+        if reverse {
+            keys.reverse();
+        }
+        let stored = |key: &String| Some((Bytes::from(key.clone()), Bytes::from(self.versions[version as usize].get(key)?.to_string())));
+        assert!(found.into_iter().map(|row| (row.key, row.cells[0].value.clone())).eq(keys.iter().filter_map(stored)), "version {version}");
     }
 
     async fn check_changes(&self, from: u64) {
@@ -101,6 +119,10 @@ async fn reads_skip_replaced_rows_and_every_retained_version_stays_readable() {
         view.check(run).await;
         view.check(run.saturating_sub(run * 5 % RETAINED)).await;
         view.check_changes(run.saturating_sub(1 + run % 6)).await;
+        if let Some(base) = view.tablet.inner_for_tests().state().bases.last() {
+            let stored = base.sstables.iter().map(|sstable| (sstable.0.entry.rows, sstable.0.entry.deletes));
+            assert_eq!(stored.collect::<Vec<_>>(), [(view.versions[base.at.0 as usize].len() as u64, 0)], "base at {}", base.at);
+        }
         assert!(view.tablet.stats().row_estimate < 6 * KEYS, "after run {run}");
     }
     assert!(view.bases() > 1 && view.tablet.floor() > Seq(10), "{} bases, floor {}", view.bases(), view.tablet.floor());

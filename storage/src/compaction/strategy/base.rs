@@ -1,6 +1,6 @@
 //! The choice of a new base: the SSTables that no base covers go in, and those that the next one covers come out.
 
-use super::MAX_INPUTS;
+use super::{MAX_INPUTS, SizeTiered};
 use crate::format::SstableRef;
 use common::ids::Seq;
 
@@ -8,7 +8,14 @@ use common::ids::Seq;
 const MIN_FILES: usize = 4;
 /// Their deletes must be at least this many, and one for this many rows of the merge. That bounds its cost for each replaced row.
 const MIN_DELETES: u64 = 4096;
-const ROWS_PER_DELETE: u64 = 4;
+const ROWS_PER_DELETE: u64 = 3;
+/// The SSTables beside a base that are merged among themselves. Fewer would mostly be merged just before the next base covers them.
+const TIER_FILES: usize = 10;
+
+/// The strategy for the SSTables that no base covers.
+pub(crate) fn beside_base() -> SizeTiered {
+    SizeTiered { min_files: TIER_FILES, ..SizeTiered::default() }
+}
 
 /// The oldest of `files`, if they have replaced enough rows that the snapshots from `floor` on still need. The merge also reads `last`,
 /// the previous base. No other file has a seq as low as one of theirs.

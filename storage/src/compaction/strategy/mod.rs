@@ -35,7 +35,7 @@ use common::time::Micros;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
 
-pub(crate) use base::next_base;
+pub(crate) use base::{beside_base, next_base};
 pub(crate) use coalesce::{MAX_SLICES, months_until};
 pub(crate) use leveled::Leveled;
 pub(crate) use obsolete::keys_meet;

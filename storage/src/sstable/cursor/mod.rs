@@ -245,7 +245,7 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
         at.skip_unchanged(self.scan.above, reverse)?;
         let Some(row) = at.peek(reverse) else {
             if at.ends {
-                self.next_range()
+                self.resume()
             } else {
                 self.state = State::Next(at.number)
             }

@@ -51,6 +51,18 @@ impl Columnar {
         Self { number, rows: from..to, ends, wide, ready: 0..0, window: FIRST_WINDOW, block }
     }
 
+    /// Takes the rows of a later range of a forward scan. False if the block cannot tell where that begins.
+    pub(super) fn move_to(&mut self, range: &KeyRange) -> bool {
+        let (block, rows) = (&self.block, self.block.rows());
+        let from = self.rows.end + block.count_before(&(self.rows.end..rows), Some(&range.start), false);
+        if from == rows || block.is_excerpt() {
+            return false;
+        }
+        let to = from + block.count_before(&(from..rows), range.end.as_deref(), false);
+        (self.rows, self.ends, self.ready, self.window) = (from..to, to < rows, 0..0, FIRST_WINDOW);
+        true
+    }
+
     pub(super) fn peek(&self, reverse: bool) -> Option<usize> {
         let row = if reverse { self.rows.end.checked_sub(1)? } else { self.rows.start };
         self.rows.contains(&row).then_some(row)

@@ -6,7 +6,7 @@ use crate::sstable::Section;
 use crate::sstable::block::Block;
 use crate::sstable::block::keyed::Entry;
 use crate::sstable::cache_admission::CacheMode;
-use crate::sstable::filter::KeyHash;
+use crate::sstable::filter::{IndexProbe, KeyHash};
 use crate::sstable::index::{BlockKind, Bounds, ColumnSpan, IndexEntry, PARTITION_ENTRIES};
 use crate::sstable::meta::Meta;
 use crate::sstable::reader::{Need, Reader, Selection, Step, Stop};
@@ -42,20 +42,34 @@ impl EntryRef {
 impl<R: Deref<Target = Reader>> BlockCursor<R> {
     /// Opens the next range that may hold something.
     pub(super) fn enter(&mut self) -> Step<()> {
-        let meta = self.meta()?;
-        let Some(range) = self.current_range().cloned() else {
-            self.state = State::Done;
-            return Ok(());
-        };
-        if !self.may_hold(&meta, &range)? {
-            self.next_range();
-            return Ok(());
+        let (meta, scan) = (self.meta()?, self.scan.clone());
+        while let Some(range) = scan.range(self.range) {
+            if self.may_hold(&meta, range)?
+                && let Some(number) = self.first_block(&meta, range)?
+            {
+                self.state = State::Seek { number, fresh: true };
+                return Ok(());
+            }
+            self.range += 1;
         }
-        match self.first_block(&meta, &range)? {
-            Some(number) => self.state = State::Seek { number, fresh: true },
-            None => self.next_range(),
-        }
+        self.state = State::Done;
         Ok(())
+    }
+
+    /// After a range that ends in a columnar block: goes on in that block if it has rows of a later range, and else through the index.
+    pub(super) fn resume(&mut self) {
+        self.next_range();
+        let (false, Some(Position::Columnar(at))) = (self.scan.reverse, &mut self.position) else { return };
+        // The filter answers sooner for a single key.
+        while let Some(range) = self.scan.range(self.range).filter(|range| single_key(range).is_none())
+            && at.move_to(range)
+        {
+            if !at.rows.is_empty() {
+                self.state = State::Read;
+                return;
+            }
+            self.range += 1;
+        }
     }
 
     /// `entry` or a near one, with the cursor at its range. `None` if the next range must be entered through the index.
@@ -84,18 +98,19 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
     }
 
     /// What the filter says of a range of one key or of keys with one prefix.
-    fn may_hold(&self, meta: &Meta, range: &KeyRange) -> Step<bool> {
-        if self.section == Section::Deletes {
-            return Ok(true);
+    fn may_hold(&mut self, meta: &Meta, range: &KeyRange) -> Step<bool> {
+        let (probe, hash) = match (self.section, single_key(range), &self.scan.prefix) {
+            (Section::Cells, Some(key), _) => (meta.filter.row(key), KeyHash::of_row(key)),
+            (Section::Cells, None, Some(prefix)) => (meta.filter.prefix(prefix), KeyHash::of_prefix(prefix)),
+            _ => return Ok(true),
+        };
+        if let IndexProbe::Partition(n) = probe
+            && self.scan.ranges.len() > 1
+            && self.filter.iter().all(|(held, _)| *held != n)
+        {
+            self.filter = vec![(n, self.reader.filter_now(meta, n)?)];
         }
-        let held = &self.filter;
-        if let Some(key) = single_key(range) {
-            return self.reader.ask(meta, meta.filter.row(key), KeyHash::of_row(key), held);
-        }
-        match &self.scan.prefix {
-            Some(prefix) => self.reader.ask(meta, meta.filter.prefix(prefix), KeyHash::of_prefix(prefix), held),
-            None => Ok(true),
-        }
+        self.reader.ask(meta, probe, hash, &self.filter)
     }
 
     pub(super) fn entry(&mut self, meta: &Meta, number: usize) -> Step<EntryRef> {

@@ -242,7 +242,7 @@ impl Reader {
         }
     }
 
-    fn filter_now(&self, meta: &Meta, n: usize) -> Step<Arc<FilterPartition>> {
+    pub(super) fn filter_now(&self, meta: &Meta, n: usize) -> Step<Arc<FilterPartition>> {
         let offset = meta.filter.partitions.get(n).map(|p| p.offset);
         match offset.and_then(|offset| self.context.cache.partition((self.number, offset))) {
             Some(Partition::Filter(filter)) => {

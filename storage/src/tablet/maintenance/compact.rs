@@ -5,7 +5,9 @@
 
 use super::bases::{BaseStep, to_compact};
 use super::merge::range_deletes;
-use crate::compaction::{AGE_SLACK, Choice, MergePlan, Names, PickerInput, SnapshotList, Strategy, Target, months_until, purge_step};
+use crate::compaction::{
+    AGE_SLACK, Choice, MergePlan, Names, PickerInput, SnapshotList, Strategy, Target, beside_base, months_until, purge_step,
+};
 use crate::format::{Manifest, Slice, SliceKey, SstableName, SstableRef, SstableVersion};
 use crate::metrics::COMPACTION_SECONDS;
 use crate::range_delete::RangeDelete;
@@ -259,7 +261,7 @@ impl Inner {
             _ if !covered_sstables.is_empty() => Choice::Drop(covered_sstables),
             true => self.strategy().choose(&situation),
             // The other rules must see all SSTables.
-            false if busy.is_empty() => self.strategy().size_tiered.choose(situation.files),
+            false if busy.is_empty() => beside_base().choose(situation.files),
             false => Choice::Nothing,
         };
         let named: &[SstableName] = match &choice {

@@ -3,11 +3,11 @@
 use crate::event_time::EventTimes;
 use crate::metrics::Metrics;
 use crate::raw::{RawRow, Scan};
-use crate::read::{BATCH_BYTES, BATCH_ROWS, NonBlockingRead, View, row_now, stored, with_memory};
+use crate::read::{BATCH_BYTES, BATCH_ROWS, NonBlockingRead, Sweep, View, row_now, stored, with_memory};
 use crate::series::SampleRows;
 use crate::tablet::RowBatches;
 use crate::tablet::state::inner::Inner;
-use crate::tablet::state::read_view::State;
+use crate::tablet::state::read_view::{SstHandle, State};
 use crate::tablet::state::snapshots::SnapshotGuard;
 use bytes::Bytes;
 use common::ids::Seq;
@@ -62,12 +62,19 @@ async fn read_row(state: &State, key: &[u8], scan: &Scan, view: &View) -> Result
     }
     let sstables = state.sstables_at(scan.event_times.as_ref().and_then(|times| times.time(key)));
     let found = if sstables.is_empty() { RawRow::default() } else { stored(&sstables, key, scan).await? };
-    let mut found = with_memory(found, key, state.memtables(), None, scan, view.newest());
+    Ok(resolve(state, found, key, scan, view))
+}
+
+/// One row, given what the SSTables hold of it.
+fn resolve(state: &State, stored: RawRow, key: &[u8], scan: &Scan, view: &View) -> Option<Row> {
+    let mut found = with_memory(stored, key, state.memtables(), None, scan, view.newest());
     if found.is_empty() {
-        return Ok(None);
+        return None;
     }
-    found.key = Bytes::copy_from_slice(key);
-    Ok(view.resolve(found, scan.at))
+    if found.key.is_empty() {
+        found.key = Bytes::copy_from_slice(key);
+    }
+    view.resolve(found, scan.at)
 }
 
 /// One row of a metrics table.
@@ -93,6 +100,7 @@ struct KeysRead {
     view: View,
     /// Those still to come, the next one last.
     keys: Vec<KeyRange>,
+    sweep: Option<Box<Sweep<SstHandle>>>,
     /// Rows that may still be given; 0 ends.
     left: u64,
     metrics: Arc<Metrics>,
@@ -105,14 +113,33 @@ impl KeysRead {
         while self.left > 0 && batch.len() < BATCH_ROWS && bytes < BATCH_BYTES && !self.keys.is_empty() {
             let at_once = CONCURRENT_LOOKUPS.min(usize::try_from(self.left).unwrap_or(CONCURRENT_LOOKUPS)).min(self.keys.len());
             let keys = self.keys.split_off(self.keys.len() - at_once);
-            let reads = keys.iter().rev().map(|range| row(&self.state, &range.start, &self.scan, &self.view));
-            for row in try_join_all(reads).await?.into_iter().flatten() {
+            for row in self.rows(&keys).await?.into_iter().flatten() {
                 bytes += row.bytes();
                 batch.push(row);
                 self.left -= 1;
             }
         }
         Ok(batch)
+    }
+
+    /// The rows of some keys, from the last to the first.
+    async fn rows(&mut self, keys: &[KeyRange]) -> Result<Vec<Option<Row>>> {
+        let (state, scan, view) = (&*self.state, &self.scan, &self.view);
+        let Some(sweep) = &mut self.sweep else {
+            return try_join_all(keys.iter().rev().map(|key| row(state, &key.start, scan, view))).await;
+        };
+        let others = &sweep.others[..];
+        let looked_up = match others {
+            [] => Vec::new(),
+            _ => try_join_all(keys.iter().rev().map(|key| stored(others, &key.start, scan))).await?,
+        };
+        let (mut looked_up, mut rows) = (looked_up.into_iter(), Vec::with_capacity(keys.len()));
+        for key in keys.iter().rev() {
+            let mut found = sweep.row(&key.start).await?;
+            found.join(looked_up.next().unwrap_or_default());
+            rows.push(resolve(state, found, &key.start, scan, view));
+        }
+        Ok(rows)
     }
 }
 
@@ -156,21 +183,25 @@ impl Inner {
         if state.known.ages { self.shared.config.clock.now() } else { Micros(0) }
     }
 
-    /// Single rows, in key order: each looked up, some at a time.
+    /// Single rows, in key order: each looked up, some at a time, or found by a [`Sweep`].
     pub(crate) fn read_keys(self: &Arc<Self>, mut keys: Vec<KeyRange>, spec: ReadSpec, at: Seq) -> Result<RowBatches> {
         let (at, guard, state) = self.snapshot(at, &keys)?;
         if keys.len() > CONCURRENT_LOOKUPS && !may_have_any(&state, &keys) {
             keys.clear();
-        }
-        if !spec.reverse {
-            keys.reverse();
         }
         let left = if spec.row_limit == 0 { u64::MAX } else { spec.row_limit };
         let scan = of_row(&state.known.table, &spec, at);
         if let Some(times) = &scan.event_times {
             keys.retain(|key| times.passes(&key.start));
         }
+        // The other SSTables of a sweep are asked for every key, whatever its time slice.
+        let may_sweep = scan.event_times.is_none() && !state.known.has_series();
+        let sweep = may_sweep.then(|| Sweep::new(&state.sstables, &keys, &scan, spec.reverse)).flatten().map(Box::new);
+        if !spec.reverse {
+            keys.reverse();
+        }
         let read = KeysRead {
+            sweep,
             scan,
             view: View::new(state.known.rules.clone(), &spec, self.now_for(&state)),
             state,
