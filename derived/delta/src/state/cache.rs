@@ -18,29 +18,53 @@ use quick_cache::unsync::Cache;
 use std::sync::Arc;
 
 /// The memory of an entry beside its key and value.
-const ENTRY_BYTES: usize = 160;
+const ENTRY_BYTES: usize = 96;
 /// A key with more rows is not cached.
 const MAX_ROWS_PER_KEY: usize = 16;
 
-type Rows = Vec<Box<[u8]>>;
+/// Some rows in one allocation, each behind its length.
+struct Rows(Box<[u8]>);
+
+impl Rows {
+    fn of<'a>(rows: impl Iterator<Item = &'a [u8]> + Clone) -> Self {
+        let mut packed = Vec::with_capacity(rows.clone().map(|row| size_of::<u32>() + row.len()).sum());
+        for row in rows {
+            packed.extend_from_slice(&(row.len() as u32).to_le_bytes());
+            packed.extend_from_slice(row);
+        }
+        Self(packed.into())
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &[u8]> + Clone {
+        let mut rest = &self.0[..];
+        std::iter::from_fn(move || {
+            let (length, behind) = rest.split_first_chunk()?;
+            let (row, behind) = behind.split_at(u32::from_le_bytes(*length) as usize);
+            rest = behind;
+            Some(row)
+        })
+    }
+}
+
+type Value = Option<Box<[u8]>>;
 
 #[derive(Clone)]
 struct ByBytes;
 
-impl Weighter<Bytes, Option<Bytes>> for ByBytes {
-    fn weight(&self, key: &Bytes, value: &Option<Bytes>) -> u64 {
-        (ENTRY_BYTES + key.len() + value.as_ref().map_or(0, Bytes::len)) as u64
+impl Weighter<Box<[u8]>, Value> for ByBytes {
+    fn weight(&self, key: &Box<[u8]>, value: &Value) -> u64 {
+        (ENTRY_BYTES + key.len() + value.as_deref().map_or(0, <[u8]>::len)) as u64
     }
 }
 
 impl Weighter<Box<[u8]>, Rows> for ByBytes {
     fn weight(&self, key: &Box<[u8]>, rows: &Rows) -> u64 {
-        (ENTRY_BYTES + key.len() + rows.iter().map(|row| size_of_val(row) + row.len()).sum::<usize>()) as u64
+        (ENTRY_BYTES + key.len() + rows.0.len()) as u64
     }
 }
 
 /// The entries that earlier steps have written or deleted.
-pub struct StateCache(Cache<Bytes, Option<Bytes>, ByBytes>);
+pub struct StateCache(Cache<Box<[u8]>, Value, ByBytes>);
 
 impl StateCache {
     /// An empty cache.
@@ -60,8 +84,8 @@ impl StateCache {
     pub fn get(&self, keys: &[Bytes]) -> (Vec<StateEntry>, Vec<Bytes>) {
         let (mut found, mut unknown) = (Vec::new(), Vec::new());
         for key in keys {
-            match self.0.get(key) {
-                Some(value) => found.extend(value.clone().map(|value| (key.clone(), value))),
+            match self.0.get(&key[..]) {
+                Some(value) => found.extend(value.as_deref().map(|value| (key.clone(), Bytes::copy_from_slice(value)))),
                 None => unknown.push(key.clone()),
             }
         }
@@ -70,7 +94,7 @@ impl StateCache {
 
     /// Takes the edits of a run.
     pub fn apply(&mut self, edits: StateEdits) {
-        edits.entries.into_iter().for_each(|(key, edit)| self.0.insert(key, edit.value));
+        edits.entries.into_iter().for_each(|(key, edit)| self.0.insert(key[..].into(), edit.value.as_deref().map(Box::from)));
     }
 }
 
@@ -122,7 +146,7 @@ impl InputCache {
         let (encoded, mut found, mut unknown) = (self.keys.encode(keys)?, Vec::new(), Vec::new());
         for at in 0..keys[0].len() {
             match self.cached.get(encoded.get(at)) {
-                Some(rows) => found.extend(rows.iter().map(|row| &row[..])),
+                Some(rows) => found.extend(rows.iter()),
                 None => unknown.push(at as u32),
             }
         }
@@ -142,9 +166,10 @@ impl InputCache {
         let selected = found.retain(|row, _| by_key.get_mut(own.get(row)).map(|rows| rows.push(row as u32)).is_some())?;
         by_key.retain(|_, rows| rows.len() <= MAX_ROWS_PER_KEY);
         let small: Vec<u32> = by_key.values().flatten().copied().collect();
-        let (encoded, mut next) = (self.rows.encode(&take_columns(found.batch().columns(), &small)?)?, 0..);
+        let (encoded, mut next) = (self.rows.encode(&take_columns(found.batch().columns(), &small)?)?, 0);
         for (key, rows) in &by_key {
-            self.cached.insert((*key).into(), next.by_ref().take(rows.len()).map(|row| encoded.get(row).into()).collect());
+            self.cached.insert((*key).into(), Rows::of((next..next + rows.len()).map(|row| encoded.get(row))));
+            next += rows.len();
         }
         Ok(selected.batch().clone())
     }
@@ -158,13 +183,14 @@ impl InputCache {
         let batch = changes.batch().project(&positions)?;
         let (keys, encoded) = (self.keys.encode(&pick(&batch, &self.key))?, self.rows.encode(batch.columns())?);
         for (at, weight) in changes.weights().iter().enumerate() {
-            let Some((key, mut rows)) = self.cached.remove(keys.get(at)) else { continue };
-            match (weight, rows.iter().position(|row| **row == *encoded.get(at))) {
-                (1, _) if rows.len() < MAX_ROWS_PER_KEY => rows.push(encoded.get(at).into()),
-                (-1, Some(position)) => drop(rows.swap_remove(position)),
+            let Some((key, old)) = self.cached.remove(keys.get(at)) else { continue };
+            let changed = encoded.get(at);
+            let new = match (weight, old.iter().position(|row| row == changed)) {
+                (1, _) if old.iter().count() < MAX_ROWS_PER_KEY => Rows::of(old.iter().chain([changed])),
+                (-1, Some(position)) => Rows::of(old.iter().take(position).chain(old.iter().skip(position + 1))),
                 _ => continue,
-            }
-            self.cached.insert(key, rows);
+            };
+            self.cached.insert(key, new);
         }
         Ok(())
     }
