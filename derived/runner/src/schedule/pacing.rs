@@ -13,6 +13,8 @@ use std::time::Duration;
 const PAUSE_PER_TABLE: Duration = Duration::from_millis(90);
 /// The longest pause between two rounds.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// A round that fills all cores for over half of that earns twice this time, up to this limit. More changes of one row then share a run.
+const MAX_BUSY_PAUSE: Duration = Duration::from_millis(1300);
 /// The longest that the cuts of other processes can delay one of this process.
 const MAX_DELAY: Duration = Duration::from_millis(1200);
 /// An unfinished round delays the next by this multiple of the time for which it has filled all cores, up to [`MAX_ROUND`].
@@ -32,6 +34,7 @@ const MIN_STREAM: Duration = Duration::from_secs(1);
 pub struct Pacer {
     /// For how long the unfinished round has filled all cores, and when it was last seen to.
     saturated: (Duration, Option<Duration>),
+    last_round: Duration,
     next_round: Duration,
     /// When writes last were a stream.
     streamed_at: Option<Duration>,
@@ -52,11 +55,15 @@ impl Pacer {
     pub fn note_round(&mut self, now: Duration, tables: usize) {
         let pause = PAUSE_PER_TABLE.saturating_mul(u32::try_from(tables).unwrap_or(u32::MAX)).min(MAX_PAUSE);
         self.next_round = self.next_round.clamp(now.saturating_sub(BURST), now) + pause;
+        self.last_round = now;
     }
 
     /// Takes the state of the runs that follow a stream.
     pub fn note_runs(&mut self, now: Duration, are_finished: bool, fill_cores: bool) {
         let total = self.saturated.0 + self.saturated.1.map_or(Duration::ZERO, |since| now.saturating_sub(since));
+        if total * 2 > MAX_PAUSE {
+            self.next_round = self.next_round.max(self.last_round + MAX_BUSY_PAUSE.min(total * 2));
+        }
         self.saturated = (if are_finished { Duration::ZERO } else { total }, fill_cores.then_some(now));
     }
 
@@ -144,6 +151,22 @@ mod tests {
             }
         }
         assert_eq!(starts, [140, 149]);
+    }
+
+    #[test]
+    fn rounds_that_keep_the_cores_busy_are_further_apart() {
+        for (busy_polls, expected) in [(4, 10), (6, 12), (9, 13)] {
+            let (mut pacer, mut starts) = (Pacer::default(), vec![99]);
+            for poll in 100..200 {
+                let (now, is_busy) = (Duration::from_millis(100 * poll), poll <= starts[starts.len() - 1] + busy_polls);
+                pacer.note_runs(now, !is_busy, is_busy);
+                if !pacer.delays(now, true, false) {
+                    pacer.note_round(now, 20);
+                    starts.push(poll);
+                }
+            }
+            assert_eq!(starts[starts.len() - 1] - starts[starts.len() - 2], expected, "{starts:?}");
+        }
     }
 
     #[test]

@@ -83,6 +83,7 @@ impl<'a> StoredRows<'a> {
     /// `Inconsistent` if a removed row is not stored. `Failed` for rows that do not fit the table, which the rebuild then reports.
     pub async fn apply(&mut self, work: &RunSpec, rows: &Weighted, sole: &mut SoleRows, at: Micros) -> Result<Applied> {
         let mut encoder = Encoder::for_run(work).unchecked().unnumbered();
+        encoder.expect(rows.len());
         encoder.push(rows.batch(), TimeRange::ALL)?;
         let encoded = encoder.into_unsorted();
         let mut changes = net_changes(&encoded, rows.weights());

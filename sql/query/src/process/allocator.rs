@@ -1,4 +1,5 @@
 //! The jemalloc settings of a worker. `RLIMIT_DATA` counts the address space that jemalloc retains, even if it is not resident.
+//! Huge pages therefore take nothing from a worker's limit, and they spare most page faults of large buffers.
 
 const VARIABLE: &str = "_RJEM_MALLOC_CONF";
 /// A worker that unmaps freed memory has about 6,000 mappings for each GiB. A larger one could reach Linux's default limit of 65,530.
@@ -25,8 +26,8 @@ impl Allocator {
     pub(super) fn variable(self) -> Option<(&'static str, &'static str)> {
         match self {
             Self::PerThread => None,
-            Self::OneArena => Some((VARIABLE, "narenas:1")),
-            Self::Unmapping => Some((VARIABLE, "narenas:1,retain:false")),
+            Self::OneArena => Some((VARIABLE, "narenas:1,thp:always")),
+            Self::Unmapping => Some((VARIABLE, "narenas:1,retain:false,thp:always")),
         }
     }
 }

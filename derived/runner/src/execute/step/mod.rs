@@ -48,6 +48,8 @@ use windows::RunWindows;
 
 /// The changes of one step take at most these fractions of its memory. The later ones are for plans that multiply their rows.
 const PIECE_DIVISORS: [usize; 3] = [4, 32, 256];
+/// Changes that were handed over may take this many pieces, because only a change scan can be cut.
+const HANDOVER_FACTOR: usize = 2;
 /// The memory that the edits of one changed result row need, as a share of that of a step.
 const BYTES_PER_EDIT: usize = 64;
 /// A step that changes nothing looks for the next tick this many times as far ahead as the clock has moved, within [`LOOK_AHEAD`].
@@ -144,7 +146,7 @@ impl Attempt<'_> {
         let max_images = self.costs.max_changes(rows_written(work));
         for (input, since) in changed(work).collect::<Vec<_>>() {
             let Some((name, columns)) = tables.get_key_value(&input.table.name) else { continue };
-            let piece = match Piece::handed_over(self.handover, input, columns, piece_bytes) {
+            let piece = match Piece::handed_over(self.handover, input, columns, HANDOVER_FACTOR * piece_bytes) {
                 Some(all) => Ok(all),
                 None => ChangeReader::open(cluster, work, input, columns, false)?.next(piece_bytes, max_images).await,
             };
