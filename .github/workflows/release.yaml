@@ -22,7 +22,7 @@ jobs:
         with:
           cache: release
       - run: .ci/long dependencies
-      - run: .ci/release binary dbt chart
+      - run: .ci/release binary dbt chart manual
       - uses: actions/upload-artifact@v4
         with:
           name: packages
