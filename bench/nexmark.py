@@ -308,7 +308,7 @@ class Report:
 def parse_options(names: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", type=Path)
-    parser.add_argument("--events", type=int, default=200_000, help="for each query")
+    parser.add_argument("--events", type=int, default=500_000, help="for each query")
     parser.add_argument("--rate", type=int, default=80_000, help="events/s")
     parser.add_argument("--queries", nargs="+", choices=names, default=names, metavar="QUERY", help="such as q3 q9")
     options = parser.parse_args()
