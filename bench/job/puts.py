@@ -43,7 +43,10 @@ def run(options: Namespace, folder: Path) -> bool:
         processes.up(options.binary, folder, *processes.FREE_PG_PORT, f"--store={URL}", variables=variables) as server,
     ):
         job = Workload(server, options.history)
-        base, _ = measure("None", options.seconds)
+        # The history is flushed first. The baseline is as long as the last phase, so that both have the periodic flushes of the stream.
+        server.rest.ended(server.rest.post("/v1/admin/procedures", {"procedure": "flush", "table": "public.hits"})["id"])
+        job.wait_until_quiet()
+        base, _ = measure("None", LAZY_CYCLES * options.target_lag)
         job.build()
         eager, eager_runs = measure("Default", options.seconds)
         # The other views follow their strictest reader.

@@ -1,3 +1,5 @@
+mod bases;
+
 use super::harness::{World, delete_row, object_log, set, values, write};
 use crate::Tablet;
 use common::ErrorKind;

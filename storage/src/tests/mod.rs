@@ -1,7 +1,6 @@
 //! Tests of the whole engine. Each test is named after the invariant that it checks.
 
 mod aggregates;
-mod bases;
 mod cached;
 mod changes;
 mod clones;

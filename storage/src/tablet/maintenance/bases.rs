@@ -1,6 +1,6 @@
 //! Makes [bases](crate::tablet::state::bases), and lists them in the manifest once no reader needs what they cover.
 
-use super::compact::forget;
+use super::merge::forget;
 use crate::compaction::{MergePlan, SnapshotList, Trigger, next_base};
 use crate::format::{Manifest, SliceKey, SstableName, SstableRef};
 use crate::tablet::state::bases::Base;

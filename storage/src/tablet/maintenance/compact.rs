@@ -4,7 +4,7 @@
 //! exclusively. A failed compaction leaves only unreferenced objects behind.
 
 use super::bases::{BaseStep, to_compact};
-use super::merge::range_deletes;
+use super::merge::{forget, range_deletes};
 use crate::compaction::{
     AGE_SLACK, Choice, MergePlan, Names, PickerInput, SnapshotList, Strategy, Target, beside_base, months_until, purge_step,
 };
@@ -385,12 +385,6 @@ impl Inner {
         gone.iter().for_each(|s| s.0.retire(self.id, self.epoch));
         Ok(())
     }
-}
-
-/// Says that what `points` cannot tell apart is gone.
-pub(super) fn forget(m: &mut Manifest, points: &SnapshotList) {
-    let left = SnapshotList::new(m.points.clone(), m.floor).meet(points);
-    (m.floor, m.points) = (left.floor(), left.kept().to_vec());
 }
 
 /// What the manifest says of these SSTables. One that it does not list yet may not be merged: the result would be listed with

@@ -1,7 +1,7 @@
 //! One merge of a tablet's SSTables: the plan and the seqs that stay readable go in, and new SSTables come out. No manifest lists them yet.
 
 use crate::compaction::{AGE_SLACK, Below, Between, MergePlan, Retention, SnapshotList, Target, Trigger, keys_meet, merge, series};
-use crate::format::{SstableName, SstableRef};
+use crate::format::{Manifest, SstableName, SstableRef};
 use crate::range_delete::RangeDelete;
 use crate::read::Sources;
 use crate::sstable::Reader;
@@ -107,4 +107,10 @@ fn outside(state: &State, inputs: &[SstableName]) -> (Below, Between) {
     let between: Between =
         Arc::new(move |key, from, to| memory <= to || files.iter().any(|f| f.seqs.0 <= to && from <= f.seqs.1 && f.may_have(key)));
     (below, between)
+}
+
+/// Records in a manifest that a merge has left only the versions at `points`.
+pub(super) fn forget(m: &mut Manifest, points: &SnapshotList) {
+    let left = SnapshotList::new(m.points.clone(), m.floor).meet(points);
+    (m.floor, m.points) = (left.floor(), left.kept().to_vec());
 }

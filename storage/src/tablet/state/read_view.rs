@@ -97,6 +97,35 @@ pub(crate) struct State {
 }
 
 impl State {
+    /// The state with the fewest SSTables for reads at `from` or later. `None` if that is this one.
+    pub(crate) fn since(&self, from: Seq) -> Option<Self> {
+        let base = self.bases.iter().rfind(|base| base.at <= from)?;
+        let newer = self.sstables.iter().filter(|sstable| !base.covers(&sstable.0.entry));
+        Some(Self {
+            generation: self.generation,
+            active: self.active.clone(),
+            frozen: self.frozen.clone(),
+            sstables: base.sstables.iter().chain(newer).cloned().collect(),
+            bases: Vec::new(),
+            change_files: self.change_files.clone(),
+            readable: self.readable.clone(),
+            known: self.known.clone(),
+        })
+    }
+
+    /// The state that reads of the newest version use.
+    pub(crate) fn current(self: Arc<Self>) -> Arc<Self> {
+        self.since(Seq::MAX).map_or(self, Arc::new)
+    }
+
+    /// Drops the bases that a compaction has outdated. Below the floor, it may have removed a tombstone that hides a row of the base.
+    /// An SSTable with seqs on both sides of a base can neither be left out nor be read beside it.
+    pub(crate) fn drop_outdated_bases(&mut self) {
+        let Self { bases, sstables, readable, .. } = self;
+        let is_divided = |base: &Base, file: &SstableRef| file.seqs.0 <= base.at && !base.covers(file);
+        bases.retain(|base| readable.floor() <= base.at && !sstables.iter().any(|sstable| is_divided(base, &sstable.0.entry)));
+    }
+
     pub(crate) fn has_change_stream(&self) -> bool {
         self.known.table.spec.change_stream.is_some()
     }

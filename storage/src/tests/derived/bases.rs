@@ -1,6 +1,6 @@
 //! A view whose rows are replaced every few seconds, while its old versions stay readable.
 
-use super::harness::{World, changes, family, values};
+use crate::tests::harness::{World, changes, family, values};
 use crate::{Engine, Tablet};
 use bytes::Bytes;
 use common::edit::{EditCell, RowEdit};
