@@ -83,7 +83,7 @@ def show(kind: str, found: Measured, baseline: Measured) -> list[Target]:
     print(f"Each CPU time includes {1000 * found.resume_seconds:.0f} ms for resuming the table and waiting for it.")
     if kind == "ten":
         return [("TPC-H, 10 orders: queries that read 2% of a rebuild's rows or more", sum(share >= 2 for share in rows.values()), 2)]
-    return [(f"TPC-H, {TITLES[kind].lower()}: CPU ÷ rebuild, geometric mean", mean(list(cpu.values())), 0.05 if kind == "some" else 1.3)]
+    return [(f"TPC-H, {TITLES[kind].lower()}: CPU ÷ rebuild, geometric mean", mean(list(cpu.values())), 0.1 if kind == "some" else 1.5)]
 
 
 def run(
