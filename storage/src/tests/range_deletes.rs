@@ -1,6 +1,6 @@
 //! Deletes of row ranges: one record, seen by every kind of read, kept as long as it hides something.
 
-use super::harness::{World, bytes, changes, delete_row, family, set, values, write};
+use super::harness::{World, bytes, changes, delete_row, family, read, set, values, write};
 use common::ErrorKind;
 use common::conditional::{CellTest, CheckAndMutate, Predicate, ReadModifyWrite, ValueTest};
 use common::ids::{Seq, TabletId};
@@ -137,4 +137,30 @@ async fn an_sstable_dropped_whole_takes_what_it_held_out_of_reach() {
     // Nothing holds the states in which the rows were there: they are refused, not answered from what is left.
     let lost = t.changes(Seq(1), deleted, KeyRange::ALL).err().map(|e| e.kind);
     assert_eq!(lost, Some(ErrorKind::ChangesLost));
+}
+
+#[tokio::test]
+async fn a_read_of_many_keys_joins_swept_sstables_with_range_deletes_and_the_memtable() {
+    let mut world = World::new();
+    let (_, t) = world.start().await;
+    let key = |n: usize| format!("{n:03}");
+    let every = |step: usize| (0..600).step_by(step).map(key);
+    t.write(every(2).map(|key| set(&key, "old")).collect(), None).await.unwrap();
+    t.flush().await.unwrap();
+    t.delete_range(range("100", "200"), None).await.unwrap();
+    t.write(every(3).map(|key| set(&key, "new")).collect(), None).await.unwrap();
+    t.flush().await.unwrap();
+    t.write(every(5).map(|key| delete_row(&key)).collect(), None).await.unwrap();
+    t.flush().await.unwrap();
+    t.delete_range(range("300", "350"), None).await.unwrap();
+    t.write(every(7).map(|key| set(&key, "last")).collect(), None).await.unwrap();
+    let remains = |n: usize| match [7, 5, 3, 2].map(|step| n.is_multiple_of(step)) {
+        [true, ..] => true,
+        [_, is_deleted, is_new, is_old] => !is_deleted && !(300..350).contains(&n) && (is_new || (is_old && !(100..200).contains(&n))),
+    };
+    let found =
+        read(&t, ReadSpec { ranges: every(1).map(|key| KeyRange::single(key.as_bytes())).collect(), ..ReadSpec::default() }, Seq::MAX)
+            .await;
+    assert!(found.iter().map(|row| row.key.clone()).eq((0..600).filter(|n| remains(*n)).map(|n| bytes(&key(n)))));
+    assert_eq!(found, read(&t, ReadSpec::range(KeyRange::ALL), Seq::MAX).await);
 }
