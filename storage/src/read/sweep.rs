@@ -1,4 +1,4 @@
-//! A read of many keys from the SSTables in which they lie close together.
+//! Batched point lookups, like RocksDB's `MultiGet`: reads many keys from the SSTables in which they lie close together.
 //!
 //! A point lookup pays for the index, the block and the tombstones of each SSTable again with every key. One merge visits each of them once.
 

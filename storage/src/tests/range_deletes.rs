@@ -144,7 +144,11 @@ async fn a_read_of_many_keys_joins_swept_sstables_with_range_deletes_and_the_mem
     let mut world = World::new();
     let (_, t) = world.start().await;
     let key = |n: usize| format!("{n:03}");
-    let every = |step: usize| (0..600).step_by(step).map(key);
+    let every = |step: usize| (90..360_usize).filter(move |n| n.is_multiple_of(step)).map(key);
+    // These rows make the first SSTable too large for a sweep.
+    for batch in 0..70 {
+        t.write((0..1000).map(|n| set(&format!("x{batch}-{n}"), "")).collect(), None).await.unwrap();
+    }
     t.write(every(2).map(|key| set(&key, "old")).collect(), None).await.unwrap();
     t.flush().await.unwrap();
     t.delete_range(range("100", "200"), None).await.unwrap();
@@ -161,6 +165,6 @@ async fn a_read_of_many_keys_joins_swept_sstables_with_range_deletes_and_the_mem
     let found =
         read(&t, ReadSpec { ranges: every(1).map(|key| KeyRange::single(key.as_bytes())).collect(), ..ReadSpec::default() }, Seq::MAX)
             .await;
-    assert!(found.iter().map(|row| row.key.clone()).eq((0..600).filter(|n| remains(*n)).map(|n| bytes(&key(n)))));
-    assert_eq!(found, read(&t, ReadSpec::range(KeyRange::ALL), Seq::MAX).await);
+    assert!(found.iter().map(|row| row.key.clone()).eq((90..360).filter(|n| remains(*n)).map(|n| bytes(&key(n)))));
+    assert_eq!(found, read(&t, ReadSpec::range(range("0", "x")), Seq::MAX).await);
 }

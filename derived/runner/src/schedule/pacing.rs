@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// The pause that each table of a round earns. It is about ten times the fixed cost of a run.
 const PAUSE_PER_TABLE: Duration = Duration::from_millis(90);
-/// The longest pause between two rounds.
+/// The longest pause that the tables of a round earn.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// A round that fills all cores for over half of that earns twice this time, up to this limit. More changes of one row then share a run.
 const MAX_BUSY_PAUSE: Duration = Duration::from_millis(1300);
