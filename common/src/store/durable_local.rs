@@ -1,3 +1,4 @@
+mod open_files;
 mod read;
 mod staging;
 

@@ -3,6 +3,7 @@
 //! Handing a read to a blocking thread and back takes longer than a small read from an SSD. Small reads therefore run on the calling
 //! thread, as long as their measured time stays low. Large reads, and all reads of a slow disk, run on a blocking thread.
 
+use super::open_files::OpenFiles;
 use bytes::Bytes;
 use rustix::buffer::spare_capacity;
 use rustix::io::{pread, retry_on_intr};
@@ -18,16 +19,19 @@ use std::time::{Duration, Instant};
 const MAX_INLINE_BYTES: u64 = 256 << 10;
 /// Small reads move to a blocking thread while their mean time is above this.
 const MAX_INLINE_MEAN: Duration = Duration::from_micros(250);
+/// Below this mean time, reads come from the page cache, and nothing is gained by asking whether they would wait.
+const MAX_CACHED_MEAN: Duration = Duration::from_micros(25);
 /// A longer read counts as this long, so that one preempted read does not make a disk look slow.
 const MAX_SAMPLE: Duration = Duration::from_millis(2);
 /// Each read contributes 1/n to the moving average.
 const SMOOTHING: u64 = 32;
 
-/// Reads ranges of the files on one disk. Clones share its measured speed.
+/// Reads ranges of the files on one disk. Clones share its measured speed and its open files.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RangeReader {
     /// The exponential moving average of the time that a small read blocks its thread. Concurrent updates may be lost.
     mean_nanos: Arc<AtomicU64>,
+    files: OpenFiles,
 }
 
 impl RangeReader {
@@ -54,8 +58,12 @@ impl RangeReader {
     /// reach the device together.
     async fn read_inline(&self, path: &Path, ranges: &[Range<u64>]) -> io::Result<Vec<Bytes>> {
         let started = Instant::now();
-        let file = File::open(path)?;
-        if let Some(cached) = ranges.iter().map(|range| read_cached(&file, range)).collect() {
+        let file = self.files.open(path)?;
+        let cached = match self.mean() <= MAX_CACHED_MEAN {
+            true => Some(read_ranges(&file, ranges)?),
+            false => ranges.iter().map(|range| read_cached(&file, range)).collect(),
+        };
+        if let Some(cached) = cached {
             self.record(started.elapsed());
             return Ok(cached);
         }
@@ -69,7 +77,11 @@ impl RangeReader {
     }
 
     fn is_fast(&self) -> bool {
-        Duration::from_nanos(self.mean_nanos.load(Ordering::Relaxed)) <= MAX_INLINE_MEAN
+        self.mean() <= MAX_INLINE_MEAN
+    }
+
+    fn mean(&self) -> Duration {
+        Duration::from_nanos(self.mean_nanos.load(Ordering::Relaxed))
     }
 
     fn record(&self, took: Duration) {
@@ -139,7 +151,7 @@ mod tests {
         std::fs::write(file.path(), "0123456789").unwrap();
         reader.record(Duration::from_secs(1));
         assert!(reader.is_fast(), "one slow read is not enough");
-        for (took, is_fast) in [(Duration::from_millis(1), false), (Duration::from_micros(50), true)] {
+        for (took, is_fast) in [(Duration::from_millis(1), false), (Duration::from_micros(100), true), (Duration::ZERO, true)] {
             (0..200).for_each(|_| reader.record(took));
             assert_eq!(reader.is_fast(), is_fast);
             assert_eq!(reader.read(file.path().to_owned(), &[1..3, 8..20]).await.unwrap(), ["12", "89"]);
