@@ -43,6 +43,8 @@ const STEP: u64 = 64;
 /// Cache capacity per recently seen key.
 const BYTES_PER_SEEN_KEY: u64 = 8 << 10;
 const MAX_SEEN_KEYS: usize = 1 << 22;
+/// A full reserved pool takes one in so many of the blocks that are loaded again.
+const REPLACEMENT_INTERVAL: u32 = 4;
 /// The most closed readers that wait for a sweep.
 const MAX_CLOSED_READERS: usize = 1024;
 
@@ -147,6 +149,8 @@ pub(crate) struct BlockCache {
     reserved: Cache<CacheKey, Rows, Bytes>,
     /// The doorkeeper: a direct-mapped table with the fingerprints of the keys that were loaded or inserted lately.
     seen: Box<[AtomicU32]>,
+    /// The blocks that [`Self::admits_block`] has been asked about while the reserved pool was full.
+    candidates: AtomicU32,
     /// The stored bytes that row reads have loaded so far.
     loaded: AtomicU64,
     partitions: Cache<CacheKey, Partition, Bytes>,
@@ -170,6 +174,7 @@ impl BlockCache {
             general: pool(bytes, items(block_bytes as u64)),
             reserved: pool(bytes, items(block_bytes as u64)),
             seen: (0..items(BYTES_PER_SEEN_KEY).min(MAX_SEEN_KEYS)).map(|_| AtomicU32::new(0)).collect(),
+            candidates: AtomicU32::new(0),
             loaded: AtomicU64::new(0),
             partitions: pool(bytes / PARTITIONS_SHARE, items(PARTITION_BYTES)),
             lent: AtomicU64::new(0),
@@ -238,10 +243,27 @@ impl BlockCache {
     }
 
     /// Records a key, and returns whether it was recorded lately.
-    pub(super) fn was_seen(&self, (reader, offset): CacheKey) -> bool {
+    fn was_seen(&self, (reader, offset): CacheKey) -> bool {
         let hash = xxh3_64_with_seed(&offset.to_le_bytes(), reader);
         let fingerprint = (hash >> 32) as u32 | 1;
         self.seen[hash as u32 as usize % self.seen.len()].swap(fingerprint, Ordering::Relaxed) == fingerprint
+    }
+
+    /// Whether a block or page that a row read has loaded enters the reserved pool. It must have been loaded lately.
+    ///
+    /// A full pool takes only some. If reads are spread evenly, a replacement gains no hit, and costs a third as much as the miss.
+    pub(super) fn admits_block(&self, key: CacheKey) -> bool {
+        self.was_seen(key)
+            && (!self.is_reserved_full() || self.candidates.fetch_add(1, Ordering::Relaxed).is_multiple_of(REPLACEMENT_INTERVAL))
+    }
+
+    /// The same for an excerpt. A full pool takes it only if it was decoded lately.
+    pub(super) fn admits_excerpt(&self, key: CacheKey) -> bool {
+        !self.is_reserved_full() || self.was_seen(key)
+    }
+
+    fn is_reserved_full(&self) -> bool {
+        self.reserved.weight() + self.bytes / STEP >= self.reserved.capacity()
     }
 
     /// Adds to [`Self::loaded`].
@@ -356,6 +378,17 @@ mod tests {
         let offsets = arrow_buffer::OffsetBuffer::new(vec![0, bytes as i32].into());
         let values = Values::Var { offsets, data: vec![7; bytes].into() };
         Rows::Page(Arc::new(ColumnPage { present: None, values, exceptions: Default::default(), memo: Default::default() }))
+    }
+
+    #[test]
+    fn a_full_reserved_pool_admits_less() {
+        let cache = BlockCache::new(1 << 20, 4 << 10);
+        assert!(cache.admits_excerpt((1, 0)));
+        assert_eq!([(); 3].map(|()| cache.admits_block((1, 1))), [false, true, true]);
+        (0..500).for_each(|n| cache.reserve((2, n), page(4 << 10)));
+        assert_eq!([(); 2].map(|()| cache.admits_excerpt((3, 0))), [false, true]);
+        assert!(!cache.admits_block((3, 1)));
+        assert_eq!((0..10 * REPLACEMENT_INTERVAL).filter(|_| cache.admits_block((3, 1))).count(), 10);
     }
 
     #[test]

@@ -8,7 +8,7 @@
 //! 4. A new excerpt of bytes from the disk cache or the store.
 //!
 //! In the last case only the excerpt is cached. If the block misses again, its stored bytes are cached instead.
-//! All go to the reserved pool.
+//! All go to the reserved pool, which admits less while it is full.
 
 use super::Reader;
 use super::speculation::{SpeculativeBytes, indexed_pages, total_bytes};
@@ -189,9 +189,9 @@ impl Reader {
             self.load_cut(stored, &mut cut, speculated).await?;
         }
         let block = self.excerpt_or_whole(stored, &cut);
-        if block.is_excerpt() {
-            let excerpt = Arc::new((stored.span_of(&cut.rows), block.clone()));
-            self.context.cache.reserve((self.number, selection.excerpt_name()), Rows::Excerpt(excerpt));
+        let (cache, key) = (&self.context.cache, (self.number, selection.excerpt_name()));
+        if block.is_excerpt() && (self.are_misses_remote() || cache.admits_excerpt(key)) {
+            cache.reserve(key, Rows::Excerpt(Arc::new((stored.span_of(&cut.rows), block.clone()))));
         }
         Ok(Block::Columnar(block))
     }
@@ -288,10 +288,14 @@ impl Reader {
         if total_bytes(&ranges) <= MAX_WIDE_BYTES { ranges } else { Vec::new() }
     }
 
-    /// Whether a block or page that a row read has loaded stays in memory. If a second miss would go to a remote store, all do.
+    /// Whether a block or page that a row read has loaded stays in memory.
     fn admits(&self, key: CacheKey) -> bool {
-        let cache = &self.context.cache;
-        (self.is_remote() && cache.disk().is_none()) || cache.was_seen(key)
+        self.are_misses_remote() || self.context.cache.admits_block(key)
+    }
+
+    /// Whether a second miss would go to a remote store again. The memory cache then admits everything.
+    fn are_misses_remote(&self) -> bool {
+        self.is_remote() && self.context.cache.disk().is_none()
     }
 
     /// Caches a copy of a block that keeps all that is decoded of it.
