@@ -4,10 +4,11 @@ mod arrays;
 mod columnwise;
 
 use super::check::Checked;
-use super::{Batches, FileSource, Limits, Next, Upload, inputs, upload};
+use super::{Batches, FileSource, Limits, Next, Summary, Upload, inputs, upload};
 use crate::client::Client;
 use axum::Json;
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::Redirect;
 use axum::routing::{any, post};
 use cluster_client::rows::json::{EncodedRows, JsonRows, LoadEncoder, RowEncoder, WriteMode};
 use common::ids::TableId;
@@ -325,6 +326,19 @@ fn rows_that_do_not_fit_the_schema_are_refused() {
     }
 }
 
+/// One row is invalid, and one overwrites another.
+async fn load_four_rows(client: &Client) -> Summary {
+    let (dir, table) = (tempfile::tempdir().unwrap(), spec("{name: a.b, key: [id: int64], columns: {name: string}}"));
+    let path = dir.path().join("a.csv");
+    std::fs::write(&path, "id,name\n1,ann\n2,bob\nx,bad\n1,eve\n").unwrap();
+    let files = tokio::task::block_in_place(|| inputs::resolve(&[path])).unwrap();
+    let (source, codec) = (FileSource::open(files, &table, ReadOptions::default(), None).unwrap(), codec(table, WriteMode::Merge));
+    let source = Box::new(Checked::new(source, codec.clone(), true));
+    let batches = Batches::start_with(source, Limits { rows: 2, load_bytes: 1 << 20, ..Limits::default() }, Some(encoder(&codec, true)));
+    let job = Upload { table: "a.b".into(), parallel: 1, ..Upload::default() };
+    upload(client, &job, batches, |_| Ok(())).await.unwrap()
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gateway_without_the_packed_route_gets_the_same_rows_as_ndjson() {
     let bodies = Arc::new(Mutex::new(String::new()));
@@ -342,16 +356,28 @@ async fn a_gateway_without_the_packed_route_gets_the_same_rows_as_ndjson() {
     assert!(super::packed::encoder(&client, "a.b", WriteMode::Merge).await.is_none());
 
     // In a rolling upgrade, one gateway may describe the table, and another one receive the rows.
-    let (dir, table) = (tempfile::tempdir().unwrap(), spec("{name: a.b, key: [id: int64], columns: {name: string}}"));
-    let path = dir.path().join("a.csv");
-    std::fs::write(&path, "id,name\n1,ann\n2,bob\nx,bad\n1,eve\n").unwrap();
-    let files = tokio::task::block_in_place(|| inputs::resolve(&[path])).unwrap();
-    let (source, codec) = (FileSource::open(files, &table, ReadOptions::default(), None).unwrap(), codec(table, WriteMode::Merge));
-    let source = Box::new(Checked::new(source, codec.clone(), true));
-    let batches = Batches::start_with(source, Limits { rows: 2, load_bytes: 1 << 20, ..Limits::default() }, Some(encoder(&codec, true)));
-    let job = Upload { table: "a.b".into(), parallel: 1, ..Upload::default() };
-    let summary = upload(&client, &job, batches, |_| Ok(())).await.unwrap();
+    let summary = load_four_rows(&client).await;
     assert_eq!((summary.stored, summary.failed, summary.overwritten), (3, 1, 1));
     assert_eq!(*bodies.lock(), "{\"id\":1,\"name\":\"ann\"}\n{\"id\":2,\"name\":\"bob\"}\n{\"id\":1,\"name\":\"eve\"}\n");
     server.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_load_declares_its_length_and_follows_a_redirect() {
+    let store = |headers: HeaderMap, body: bytes::Bytes| {
+        assert_eq!(headers["content-length"], body.len().to_string());
+        let batches = ColumnarRows::decode_all(&body).unwrap();
+        std::future::ready(Json(batches.iter().map(|batch| json!({"rows": batch.rows(), "failed": 0})).collect::<Vec<_>>()))
+    };
+    for route in [post(store), post(|_: bytes::Bytes| std::future::ready(Redirect::temporary("/moved")))] {
+        let gateway = axum::Router::new()
+            .route("/v1/tables/{table}/ingest/packed", route)
+            .route("/moved", post(store))
+            .route("/v1/tables/{table}/ingests/{ingest}", any(|| std::future::ready(StatusCode::NO_CONTENT)));
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = Client::new(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
+        let server = tokio::spawn(async move { axum::serve(listener, gateway).await });
+        assert_eq!(load_four_rows(&client).await.stored, 3);
+        server.abort();
+    }
 }

@@ -9,14 +9,16 @@ use super::packed::needs_json;
 use super::progress::{Progress, Unit};
 use super::rejects::Rejects;
 use super::retry::with_retries;
-use crate::client::{Client, NDJSON};
+use crate::client::{Client, ErrorResponse, NDJSON};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use common::ids::TableId;
 use common::time::Micros;
-use futures::{StreamExt, TryStreamExt};
+use futures::{StreamExt, TryStreamExt, stream};
 use gateway::api::{Ingested, PackedLayout};
-use reqwest::{Method, RequestBuilder};
+use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use reqwest::{Body, Method, RequestBuilder};
+use std::convert::Infallible;
 use std::time::Duration;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -140,22 +142,30 @@ async fn send(client: &Client, job: &Upload, load: &[Batch], answers: &mut Vec<I
 /// Sends all batches in one request, and returns the answer of each. `None` if they are not columnar.
 async fn send_columnar(client: &Client, job: &Upload, load: &[Batch]) -> Result<Option<Vec<Ingested>>> {
     let Some(Batch { codec: Some(codec), columnar: Some(_), .. }) = load.first() else { return Ok(None) };
-    let pieces: Vec<&[u8]> = load.iter().filter(|batch| batch.columnar.is_some()).map(|batch| &batch.body[..]).collect();
-    let (schema, body) = (PackedLayout::columnar_schema_of(codec.table()), Bytes::from(pieces.concat()));
-    let answers: Vec<Ingested> = with_retries(|| client.json(binary_request(client, job, &schema, &body))).await?;
+    let pieces: Vec<Bytes> = load.iter().filter(|batch| batch.columnar.is_some()).map(|batch| batch.body.clone()).collect();
+    let (schema, length) = (PackedLayout::columnar_schema_of(codec.table()), pieces.iter().map(Bytes::len).sum::<usize>());
+    let post = |body: Body| client.json::<Vec<Ingested>>(binary_request(client, job, &schema, body).header(CONTENT_LENGTH, length));
+    // A stream spares a copy of the pieces, but it cannot follow a redirect.
+    let answers = match with_retries(|| post(Body::wrap_stream(stream::iter(pieces.clone()).map(Ok::<_, Infallible>)))).await {
+        Err(e) if e.downcast_ref::<ErrorResponse>().is_some_and(|response| response.status.is_redirection()) => {
+            with_retries(|| post(pieces.concat().into())).await?
+        }
+        answers => answers?,
+    };
     ensure!(answers.len() == pieces.len(), "the gateway has answered for {} of {} batches", answers.len(), pieces.len());
     let mut answers = answers.into_iter();
     Ok(Some(load.iter().map(|batch| batch.columnar.as_ref().and_then(|_| answers.next()).unwrap_or_default()).collect()))
 }
 
-fn binary_request(client: &Client, job: &Upload, schema: &str, body: &Bytes) -> RequestBuilder {
+fn binary_request(client: &Client, job: &Upload, schema: &str, body: Body) -> RequestBuilder {
     let request = client.request(Method::POST, &["tables", &job.table, "ingest", "packed"]);
-    request.query(&[("schema", schema)]).header(reqwest::header::CONTENT_TYPE, BINARY).body(body.clone())
+    request.query(&[("schema", schema)]).header(CONTENT_TYPE, BINARY).body(body)
 }
 
 async fn attempt(client: &Client, job: &Upload, batch: &Batch) -> Result<Ingested> {
     if let (Some(codec), None) = (&batch.codec, &batch.columnar) {
-        match client.json::<Ingested>(binary_request(client, job, &PackedLayout::schema_of(codec.table()), &batch.body)).await {
+        match client.json::<Ingested>(binary_request(client, job, &PackedLayout::schema_of(codec.table()), batch.body.clone().into())).await
+        {
             Err(e) if needs_json(&e) => tracing::debug!("a batch is sent again as NDJSON: {e:#}"),
             answer => return answer,
         }
@@ -165,7 +175,7 @@ async fn attempt(client: &Client, job: &Upload, batch: &Batch) -> Result<Ingeste
     let request = client.request(Method::POST, &["tables", &job.table, "ingest"]);
     // A gateway of release 0.1.0 rejects the parameter, so the default is not spelled out.
     let request = if job.replaces { request.query(&[("mode", "replace")]) } else { request };
-    client.json(request.header(reqwest::header::CONTENT_TYPE, NDJSON).body(batch.ndjson()?)).await
+    client.json(request.header(CONTENT_TYPE, NDJSON).body(batch.ndjson()?)).await
 }
 
 impl Summary {
