@@ -20,6 +20,7 @@ use bytes::Bytes;
 use common::{Error, Result};
 use protocol::rpc::trace_context;
 use query::isolation::Workload;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -80,7 +81,7 @@ pub(super) async fn forward_sql(State(app): State<Arc<App>>, request: Request) -
 }
 
 async fn answer_sql(app: &Arc<App>, request: Request, registration: &Registration) -> Result<Response, ApiError> {
-    let (head, body, timeout) = registration.run(receive(request)).await??;
+    let (head, body, timeout) = registration.run(pin!(receive(request))).await??;
     let query = sql::Query::of_short_body(&body);
     let (listed, is_write) = match &query {
         Some(query) => query.listed(),
@@ -95,7 +96,8 @@ async fn answer_sql(app: &Arc<App>, request: Request, registration: &Registratio
         response.extensions_mut().insert(consistency::SqlWritten);
         return Ok(response);
     }
-    let answer = async {
+    // Pinned here, because each wrapper of a future holds two copies of it.
+    let answer = pin!(async {
         if let Some(query) = &query
             && !consistency::cut_options().is_binding()
             && let Some(response) = sql::look_up(&consistency::reader(app), &head.headers, query, timeout.or(app.query_timeout)).await?
@@ -104,7 +106,7 @@ async fn answer_sql(app: &Arc<App>, request: Request, registration: &Registratio
         }
         // Boxed, so that key lookups do not carry this future.
         Box::pin(query_in_worker(app, &head, &body, timeout)).await
-    };
+    });
     Ok(registration.run(query::metrics::count_query(answer)).await??)
 }
 

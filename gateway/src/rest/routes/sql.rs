@@ -30,6 +30,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use utoipa::ToSchema;
@@ -148,7 +149,7 @@ pub(crate) async fn look_up(app: &App, headers: &HeaderMap, query: &Query, timeo
     let csv = if kind == CSV { encode::Csv::accepted(headers) } else { Ok(encode::Csv::default()) };
     let (Ok(csv), Ok(params)) = (csv, query.values()) else { return Ok(None) };
     let caller = authorized::caller(app);
-    let lookup = app.lookups.run(&app.cluster, &caller, query.sql_version, &query.query, &params, authorized::report);
+    let lookup = pin!(app.lookups.run(&app.cluster, &caller, query.sql_version, &query.query, &params, authorized::report));
     let found = match timeout {
         None => lookup.await?,
         Some(limit) => tokio::time::timeout(limit, lookup).await.map_err(|_| timed_out(limit))??,
