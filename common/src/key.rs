@@ -136,14 +136,25 @@ impl PartCodec {
         }
         let length = match self.ty {
             ValueType::String | ValueType::Json | ValueType::Bytes => bytes_length(key, self.flip())?,
-            ValueType::Int64 | ValueType::Timestamp | ValueType::Date | ValueType::Float64 => 8,
-            ValueType::Bool => 1,
-            ValueType::Decimal { .. } | ValueType::Uuid => 16,
-            ValueType::Interval => INTERVAL_BYTES,
-            ValueType::List(_) | ValueType::Struct(_) => return None,
+            _ => self.value_bytes()?,
         };
         *key = key.get(length..)?;
         Some(())
+    }
+
+    /// The length of every encoding of this part, if they all have the same.
+    pub(crate) fn fixed_bytes(&self) -> Option<usize> {
+        self.value_bytes().filter(|_| !self.nullable)
+    }
+
+    fn value_bytes(&self) -> Option<usize> {
+        match self.ty {
+            ValueType::Int64 | ValueType::Timestamp | ValueType::Date | ValueType::Float64 => Some(8),
+            ValueType::Bool => Some(1),
+            ValueType::Decimal { .. } | ValueType::Uuid => Some(16),
+            ValueType::Interval => Some(INTERVAL_BYTES),
+            ValueType::String | ValueType::Json | ValueType::Bytes | ValueType::List(_) | ValueType::Struct(_) => None,
+        }
     }
 
     /// Reads a timestamp, or a date's first instant, from the front of `key`; `None` for null and for what is none.

@@ -113,10 +113,14 @@ impl<'a> KeySchema<'a> {
     #[must_use]
     pub fn cut<'k>(&self, keys: &[&'k [u8]]) -> Option<Vec<Vec<&'k [u8]>>> {
         let mut parts: Vec<_> = self.parts.iter().map(|_| Vec::with_capacity(keys.len())).collect();
+        let lengths: Vec<_> = self.parts.iter().map(|part| part.codec.fixed_bytes()).collect();
         for mut key in keys.iter().copied() {
             let mut rest = if self.prefixed { key.strip_prefix(&[DATA_PREFIX])? } else { key };
-            for (part, values) in self.parts.iter().zip(&mut parts) {
-                part.codec.skip(&mut rest)?;
+            for ((part, length), values) in self.parts.iter().zip(&lengths).zip(&mut parts) {
+                match length {
+                    Some(length) => rest = rest.get(*length..)?,
+                    None => part.codec.skip(&mut rest)?,
+                }
                 values.push(key.split_off(..key.len() - rest.len())?);
             }
             if !key.is_empty() {

@@ -120,7 +120,7 @@ impl Engine {
             series_memory: Budget::new("memtables of metrics tables", config.series_memtable_bytes),
             staged: Budget::new("staged rows of unpublished runs", config.staged_bytes),
             loads: Budget::new("bulk loads", config.memtable_bytes),
-            load_pool: Pool::for_loads(config.threads, config.threads.all_but_one(1))?,
+            load_pool: Pool::for_loads(config.threads, config.threads.all_but_one(2))?,
             wake: Notify::new(),
             master_time: AtomicI64::new(i64::MAX),
             wal_may_grow: AtomicBool::new(true),

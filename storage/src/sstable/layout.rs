@@ -129,10 +129,19 @@ impl Layout {
         if self.kinds.is_empty() { None } else { self.kinds.get(&(family, qualifier.clone())).copied() }
     }
 
-    /// Whether the numbers of a block count with their packed size, which gives scans longer blocks. A table that is keyed by an entity
-    /// and then a time keeps short ones, because a read of one entity fetches a block of each time slice.
+    /// Whether the key is an entity and then a time. A read of one entity takes a few rows from a block of each time slice.
+    fn is_by_entity(&self) -> bool {
+        self.keys.time.is_some_and(|part| part > 0)
+    }
+
+    /// Whether the numbers of a block count with their packed size, which gives scans longer blocks.
     pub(super) fn counts_packed_bytes(&self) -> bool {
-        self.version >= SstableVersion::V5 && self.keys.time.is_none_or(|part| part == 0)
+        self.version >= SstableVersion::V5 && !self.is_by_entity()
+    }
+
+    /// The bytes at which a columnar block ends. Much of a row read's work follows the size of its blocks.
+    pub(super) fn columnar_block_bytes(&self) -> usize {
+        if self.is_by_entity() { self.block_bytes / 2 } else { self.block_bytes }
     }
 
     /// Bytes of a key before its event time, if it has one.

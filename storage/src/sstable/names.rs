@@ -1,6 +1,6 @@
 //! The column dictionary while an SSTable is written.
 
-use super::layout::{Kind, Layout};
+use super::layout::Layout;
 use super::properties::{ColumnStats, Dictionary, MAX_COLUMNS};
 use crate::format::Columns;
 use bytes::Bytes;
@@ -113,14 +113,5 @@ impl Names {
         let column = &mut self.dictionary.columns[place as usize];
         column.cells += 1;
         column.bytes += bytes as u64;
-    }
-
-    pub(super) fn kind(&self, place: u32) -> Option<Kind> {
-        self.dictionary.columns[place as usize].kind
-    }
-
-    pub(super) fn name(&self, place: u32) -> (FamilyId, &Bytes) {
-        let column = &self.dictionary.columns[place as usize];
-        (column.family, &column.qualifier)
     }
 }

@@ -77,6 +77,17 @@ impl Dictionary {
         self.columns.get(place as usize)
     }
 
+    /// The declared kind of the column at a place that exists.
+    pub(super) fn kind(&self, place: u32) -> Option<Kind> {
+        self.columns[place as usize].kind
+    }
+
+    /// The family and the qualifier of the column at a place that exists.
+    pub(super) fn name(&self, place: u32) -> (FamilyId, &Bytes) {
+        let column = &self.columns[place as usize];
+        (column.family, &column.qualifier)
+    }
+
     /// With qualifiers that are cheap to clone.
     pub(super) fn shared(mut self) -> Self {
         self.columns.iter_mut().for_each(|c| c.qualifier = StoredQualifier::shared(std::mem::take(&mut c.qualifier)));

@@ -10,6 +10,7 @@ use super::block::overflow::OverflowColumn;
 use super::encode::Symbols;
 use super::layout::{Kind, Layout};
 use super::names::{ColumnIndexes, Names};
+use super::properties::Dictionary;
 use crate::format::{CellKind, RowRef, SstableVersion};
 use crate::raw::{RawCell, RawRow};
 use bytes::Bytes;
@@ -121,7 +122,7 @@ impl Stripe {
             bytes += cell.value.len() + CELL_BYTES;
             if let OverflowColumn::Listed(place) = column {
                 names.count(place, cell.value.len());
-                if !again && cell.kind == CellKind::Value && self.push((place, names.kind(place)), number, &cell.value) {
+                if !again && cell.kind == CellKind::Value && self.push((place, names.dictionary.kind(place)), number, &cell.value) {
                     let at = (cell.timestamp.0, cell.seq.0);
                     if at != own {
                         self.except(place, number, at);
@@ -146,7 +147,7 @@ impl Stripe {
             let column = match places.get(cell.column, names, layout) {
                 Some(place) => {
                     names.count(place, cell.value.len());
-                    if self.push((place, names.kind(place)), number, cell.value) {
+                    if self.push((place, names.dictionary.kind(place)), number, cell.value) {
                         continue;
                     }
                     OverflowColumn::Listed(place)
@@ -235,9 +236,9 @@ impl Stripe {
         self.spills.push(Spill { row, column, timestamp, seq, kind, value });
     }
 
-    pub(super) fn plan(&self, names: &Names, layout: &Layout) -> Plan {
+    pub(super) fn plan(&self, dictionary: &Dictionary, layout: &Layout) -> Plan {
         let mut order: Vec<usize> = (0..self.columns.len()).collect();
-        order.sort_by(|a, b| names.name(self.columns[*a].place).cmp(&names.name(self.columns[*b].place)));
+        order.sort_by(|a, b| dictionary.name(self.columns[*a].place).cmp(&dictionary.name(self.columns[*b].place)));
         let is_wide = |c: &StripeColumn| {
             matches!(c.cells.values, CellValues::Var(..) | CellValues::Decimal(_))
                 && c.bytes > layout.wide_value_bytes.saturating_mul(c.cells.rows.len())
@@ -264,10 +265,10 @@ impl Stripe {
                 narrow[*row as usize] = narrow[*row as usize].saturating_sub(saved as u32);
             }
         }
-        let (mut blocks, mut from, mut bytes) = (Vec::new(), 0, 0);
+        let (mut blocks, mut from, mut bytes, max_bytes) = (Vec::new(), 0, 0, layout.columnar_block_bytes());
         for (row, of_row) in narrow.iter().enumerate() {
             bytes += *of_row as usize;
-            if bytes >= layout.block_bytes || row + 1 - from >= layout.block_rows {
+            if bytes >= max_bytes || row + 1 - from >= layout.block_rows {
                 blocks.push(from..row + 1);
                 (from, bytes) = (row + 1, 0);
             }

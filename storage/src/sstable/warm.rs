@@ -61,10 +61,10 @@ impl Warming {
         Self { warm, name, number: next_number(), partitions: Vec::new() }
     }
 
-    /// A block at `offset`, its bytes in parts.
-    pub(super) fn block(&self, offset: u64, parts: &[&[u8]]) {
+    /// A block at `offset`.
+    pub(super) fn block(&self, offset: u64, stored: &[u8]) {
         if self.warm.rows {
-            let stored = Bytes::from(parts.concat());
+            let stored = Bytes::copy_from_slice(stored);
             self.to_disk(offset, &stored);
             self.warm.cache.keep_rows((self.number, offset), Rows::StoredBlock(stored));
         }

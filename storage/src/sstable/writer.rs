@@ -4,17 +4,16 @@
 
 mod columnar;
 mod columns;
+mod encoded_stripe;
 mod end;
-mod wide;
 
-use super::block::WideRun;
 use super::filter::FilterBuilder;
 use super::index::{BlockKind, Bounds, IndexEntry};
 use super::layout::Layout;
 use super::names::{ColumnIndexes, Names};
 use super::properties::Properties;
 use super::section::{FullBlock, SectionWriter};
-use super::stripe::{Plan, Stripe};
+use super::stripe::Stripe;
 use super::upload::Upload;
 use super::warm::{Fresh, Warm, Warming};
 use crate::format::{RowRef, SstableName, names};
@@ -22,14 +21,12 @@ use crate::memtable::Entry;
 use crate::range_delete::RangeDelete;
 use crate::raw::RawRow;
 use bytes::Bytes;
-use columnar::{BlockInput, encode_block};
 use common::Result;
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::store::SharedStore;
-use std::ops::Range;
+use encoded_stripe::{EncodedStripe, FullStripe, PendingStripe};
 use std::sync::Arc;
-use wide::{EncodedPage, EncodedStripe, PendingStripe};
 
 /// A finished SSTable.
 #[derive(Clone, Debug)]
@@ -51,9 +48,9 @@ pub(crate) struct Writer {
     /// Of the rows that come encoded.
     places: ColumnIndexes,
     stripe: Stripe,
-    /// The stripe before `stripe`, while its wide pages are encoded.
+    /// The stripe before `stripe`, while it is encoded.
     pending: Option<PendingStripe>,
-    /// Rows that were written.
+    /// The rows before those of `stripe`.
     ordinal: u64,
     cells: SectionWriter,
     cell_index: Vec<IndexEntry>,
@@ -251,18 +248,14 @@ impl Writer {
     async fn write_block(&mut self, block: FullBlock) -> Result<IndexEntry> {
         let mut entry = block.entry;
         entry.offset = self.upload.offset();
-        self.warming.iter().for_each(|w| w.block(entry.offset, &[&block.page]));
+        self.warming.iter().for_each(|w| w.block(entry.offset, &block.page));
         self.upload.write(&block.page).await?;
         Ok(entry)
     }
 
     /// Starts to encode the full stripe in the background, and writes the one before it.
     async fn rotate_stripe(&mut self) -> Result<()> {
-        let plan = self.stripe.plan(&self.names, &self.layout);
-        if !plan.wide.contains(&true) {
-            return self.write_stripes().await;
-        }
-        let next = PendingStripe::spawn(std::mem::take(&mut self.stripe), plan, self.layout.wide_block_bytes);
+        let next = self.take_stripe().spawn();
         if let Some(previous) = self.pending.replace(next) {
             self.stripe = self.write_stripe(previous.join().await?).await?;
         }
@@ -271,46 +264,33 @@ impl Writer {
 
     /// Writes all rows that were gathered.
     async fn write_stripes(&mut self) -> Result<()> {
+        let last = if self.stripe.rows() > 0 { Some(self.take_stripe().encode().await) } else { None };
         if let Some(previous) = self.pending.take() {
             self.write_stripe(previous.join().await?).await?;
         }
-        if self.stripe.rows() > 0 {
-            let plan = self.stripe.plan(&self.names, &self.layout);
-            let encoded = EncodedStripe::new(std::mem::take(&mut self.stripe), plan, self.layout.wide_block_bytes).await;
-            self.stripe = self.write_stripe(encoded).await?;
+        if let Some(last) = last {
+            self.stripe = self.write_stripe(last).await?;
         }
         Ok(())
     }
 
-    /// Writes the wide pages, and then the blocks, which say where those lie. Returns the emptied stripe, so that its memory is reused.
+    fn take_stripe(&mut self) -> FullStripe {
+        let (stripe, first_ordinal) = (std::mem::take(&mut self.stripe), self.ordinal);
+        self.ordinal += stripe.rows() as u64;
+        FullStripe { stripe, dictionary: self.names.dictionary.clone(), layout: self.layout.clone(), first_ordinal }
+    }
+
+    /// Returns the emptied stripe.
     async fn write_stripe(&mut self, encoded: EncodedStripe) -> Result<Stripe> {
-        let (EncodedStripe { mut stripe, plan, pages, stored }, start) = (encoded, self.upload.offset());
-        let mut runs: Vec<Vec<Vec<WideRun>>> = vec![vec![Vec::new(); stripe.columns.len()]; plan.blocks.len()];
-        for EncodedPage { column, block, rows, head, bytes } in pages {
-            let offset = start + bytes.start as u64;
-            runs[block][column].push(WideRun { rows, offset, head });
-            self.warming.iter().for_each(|w| w.page(offset, head, &stored[bytes.clone()], rows));
+        let (EncodedStripe { stored, pages, blocks, emptied }, start) = (encoded, self.upload.offset());
+        if let Some(warming) = &self.warming {
+            let bytes = |offset: u64, length: u32| &stored[offset as usize..][..length as usize];
+            pages.iter().for_each(|page| warming.page(start + page.offset, page.head, bytes(page.offset, page.head.stored), page.rows));
+            blocks.iter().for_each(|block| warming.block(start + block.offset, bytes(block.offset, block.length)));
         }
         self.upload.write(&stored).await?;
-        drop(stored);
-        for (rows, wide) in plan.blocks.iter().zip(&runs) {
-            self.write_columnar(&stripe, &plan, rows.clone(), wide).await?;
-        }
-        self.ordinal += stripe.rows() as u64;
-        stripe.clear();
-        Ok(stripe)
-    }
-
-    async fn write_columnar(&mut self, stripe: &Stripe, plan: &Plan, rows: Range<usize>, wide: &[Vec<WideRun>]) -> Result<()> {
-        let (offset, first_ordinal) = (self.upload.offset(), self.ordinal + rows.start as u64);
-        let block = encode_block(&BlockInput { stripe, plan, names: &self.names, layout: &self.layout, rows, first_ordinal, wide, offset });
-        self.warming.iter().for_each(|w| w.block(offset, &[&block.header, &block.pages]));
-        self.upload.write(&block.header).await?;
-        self.upload.write(&block.pages).await?;
-        self.cell_index.push(block.entry);
-        // A stripe takes tens of milliseconds to encode: others get their turn.
-        tokio::task::yield_now().await;
-        Ok(())
+        self.cell_index.extend(blocks.into_iter().map(|block| IndexEntry { offset: start + block.offset, ..block }));
+        Ok(emptied)
     }
 
     /// Gives the object up.

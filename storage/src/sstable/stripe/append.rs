@@ -33,7 +33,7 @@ impl Stripe {
             let column = self.column_of(*family, qualifier, names, layout);
             let (count, bytes) = match column {
                 OverflowColumn::Listed(place) => {
-                    let at = self.slot(place, names.kind(place));
+                    let at = self.slot(place, names.dictionary.kind(place));
                     let whole = self.append_whole(at, first, cells);
                     let (count, bytes) = whole.unwrap_or_else(|| self.append_cells((Some(at), column), first, cells));
                     let statistics = &mut names.dictionary.columns[place as usize];

@@ -9,8 +9,8 @@ use crate::sstable::encode::encode_ints_as;
 use crate::sstable::index::wide_pages::{self, IndexedColumn, IndexedPage};
 use crate::sstable::index::{BlockKind, Bounds, ColumnBounds, IndexEntry};
 use crate::sstable::layout::Layout;
-use crate::sstable::names::Names;
 use crate::sstable::page::PageHead;
+use crate::sstable::properties::Dictionary;
 use crate::sstable::statistics::BlockBounds;
 use crate::sstable::stripe::{Plan, Spill, Stripe};
 use bytes::Bytes;
@@ -30,25 +30,18 @@ const MAX_PAGED_COLUMNS: usize = 128;
 pub(super) struct BlockInput<'a> {
     pub(super) stripe: &'a Stripe,
     pub(super) plan: &'a Plan,
-    pub(super) names: &'a Names,
+    pub(super) dictionary: &'a Dictionary,
     pub(super) layout: &'a Layout,
     pub(super) rows: Range<usize>,
     pub(super) first_ordinal: u64,
     /// The pages of each wide column for these rows, by column; empty for others.
     pub(super) wide: &'a [Vec<WideRun>],
-    /// Where the block will begin.
+    /// Where the block will begin, counted as the offsets in `wide` are.
     pub(super) offset: u64,
 }
 
-#[derive(Debug)]
-pub(super) struct Encoded {
-    pub(super) header: Vec<u8>,
-    pub(super) pages: Vec<u8>,
-    pub(super) entry: IndexEntry,
-}
-
-/// Encodes the block.
-pub(super) fn encode_block(input: &BlockInput<'_>) -> Encoded {
+/// Appends the block to `out`, and returns its index entry.
+pub(super) fn encode_block(input: &BlockInput<'_>, out: &mut Vec<u8>) -> IndexEntry {
     let mut writer = BlockWriter { input, pages: Vec::new(), scratch: Vec::new(), columns: Vec::new(), rare: Vec::new() };
     let (key_coding, rows_pages) = writer.rows();
     for column in &input.plan.order {
@@ -61,7 +54,9 @@ pub(super) fn encode_block(input: &BlockInput<'_>) -> Encoded {
     let wide_pages = if input.is_v5() { input.wide_page_index(&columns) } else { Bytes::new() };
     let header = Header { rows: input.rows.len(), first_ordinal: input.first_ordinal, key_coding, rows_pages, columns, overflow };
     let header = header.encode(input.offset);
-    let entry = IndexEntry {
+    out.extend_from_slice(&header);
+    out.extend_from_slice(&pages);
+    IndexEntry {
         first_key: Bytes::copy_from_slice(input.stripe.key(input.rows.start)),
         kind: BlockKind::Columnar,
         continues: false,
@@ -73,8 +68,7 @@ pub(super) fn encode_block(input: &BlockInput<'_>) -> Encoded {
         columns: None,
         values: values.into(),
         wide_pages,
-    };
-    Encoded { header, pages, entry }
+    }
 }
 
 /// A cell on its way into the overflow.
@@ -103,7 +97,7 @@ impl BlockInput<'_> {
 
     /// Whether a column with so many cells in the block goes to the overflow.
     fn is_sparse(&self, place: u32, cells: usize) -> bool {
-        match self.names.kind(place) {
+        match self.dictionary.kind(place) {
             Some(_) if self.is_v5() && self.stripe.columns.len() <= MAX_PAGED_COLUMNS => false,
             Some(_) => cells * SPARSE_DECLARED_DIVISOR < self.rows.len(),
             None => cells * SPARSE_COLUMN_DIVISOR < self.rows.len(),
@@ -207,7 +201,7 @@ impl<'a> BlockWriter<'a> {
         let mut items: Vec<Item<'a>> = input.spills().iter().map(|s| self.spilled(s)).collect();
         for (number, entries) in &self.rare {
             let column = &input.stripe.columns[*number];
-            let (family, qualifier) = input.names.name(column.place);
+            let (family, qualifier) = input.dictionary.name(column.place);
             for entry in entries.clone() {
                 let row = column.cells.rows[entry];
                 let own = (input.stripe.timestamps[row as usize], input.stripe.seqs[row as usize]);
@@ -226,7 +220,7 @@ impl<'a> BlockWriter<'a> {
     fn spilled(&self, s: &Spill) -> Item<'a> {
         let input = self.input;
         let (family, qualifier) = match s.column {
-            OverflowColumn::Listed(place) => input.names.name(place),
+            OverflowColumn::Listed(place) => input.dictionary.name(place),
             OverflowColumn::Named(name) => (input.stripe.names[name as usize].0, &input.stripe.names[name as usize].1),
         };
         let row = s.row - input.rows.start as u32;
@@ -275,7 +269,7 @@ impl<'a> BlockWriter<'a> {
         let mut bounds = BlockBounds::default();
         for column in &self.columns {
             let place = column.info.place;
-            if let (Some(kind), Some(at)) = (input.names.kind(place), input.stripe.column(place)) {
+            if let (Some(kind), Some(at)) = (input.dictionary.kind(place), input.stripe.column(place)) {
                 let cells = &input.stripe.columns[at].cells;
                 bounds.see_page(place, kind, &cells.values, cells.entries(&input.rows));
             }
@@ -283,7 +277,7 @@ impl<'a> BlockWriter<'a> {
         let (mut before, mut scratch) = (None, Vec::new());
         for item in items {
             let OverflowColumn::Listed(place) = item.column else { continue };
-            let Some(kind) = input.names.kind(place) else { continue };
+            let Some(kind) = input.dictionary.kind(place) else { continue };
             let here = (item.row, place);
             let new = before != Some(here) && !self.in_page(place, item.row);
             before = Some(here);
