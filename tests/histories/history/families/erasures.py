@@ -13,6 +13,7 @@ from ..family import Family, require
 from ..model import user
 from ..protocols import query_rest
 from ..world import World
+from .slices import EVENTS
 
 family = Family("erasures")
 
@@ -22,7 +23,7 @@ WAL_GC_SECONDS = 120
 ATTEMPTS_PER_QUERY = 20
 WALS = ("bucket", "log")
 CHECKPOINTS = ("bucket", "cluster", "raft")
-DATASETS = ("shop", "crm", "cop", "app", "vault", "trace")
+DATASETS = ("shop", "crm", "cop", "app", "vault", "trace", "trail")
 # A file that is still being written has a suffix.
 SSTABLE = re.compile(r"/sst/(.+/)?[0-9-]+$")
 SYSTEM_COLUMNS = {"system.statistics": "min_value, max_value", "system.changes": "detail", "system.runs": "error"}
@@ -46,7 +47,7 @@ def erase(world: World, number: int) -> None:
     """Erases one user of each table, also of tables that declare their subject only later."""
     model = world.model
     require(any(table.has_subject for table in model.tables.values()))
-    markers = {user(name, number): name for name, table in model.tables.items() if not table.is_copy}
+    markers = {user(name, number): name for name, table in model.tables.items() if not table.is_copy} | {user(EVENTS, number): EVENTS}
     receipt = world.retried(lambda: world.rest().post("/v1/privacy/erasures", {"subjects": list(markers)}))
     world.deployment.synchronize()
     model.erased |= markers.keys()
