@@ -165,14 +165,12 @@ impl Client {
         let cause = std::iter::successors(Some(e as &(dyn std::error::Error + 'static)), |e| (*e).source()).last();
         let io_kind = cause.and_then(|cause| cause.downcast_ref::<std::io::Error>()).map(std::io::Error::kind);
         if e.is_connect() && self.base.scheme() == "https" && io_kind != Some(std::io::ErrorKind::ConnectionRefused) {
-            let cause = cause.map(ToString::to_string);
-            let hint = "for a private certificate authority, pass --ca-file, or set STELE_CA_FILE or SSL_CERT_FILE";
-            let unreachable = anyhow::Error::new(Unreachable { base: self.base().to_owned() });
-            return unreachable.context(format!("the TLS connection failed: {} ({hint})", cause.unwrap_or_default()));
+            let tls_failure = Some(cause.map(ToString::to_string).unwrap_or_default());
+            return anyhow::Error::new(Unreachable { base: self.base().to_owned(), tls_failure });
         }
         if e.is_connect() {
             let base = self.base();
-            return anyhow::Error::new(Unreachable { base: base.to_owned() });
+            return anyhow::Error::new(Unreachable { base: base.to_owned(), tls_failure: None });
         }
         // The outer sentence only repeats the URL; the cause says what happened.
         let cause = std::error::Error::source(e).map_or_else(|| e.to_string(), ToString::to_string);
@@ -200,11 +198,21 @@ pub async fn pipe(mut rows: RowStream) -> Result<()> {
 #[derive(Debug)]
 pub struct Unreachable {
     base: String,
+    /// The cause, if a server was reached but the handshake failed.
+    tls_failure: Option<String>,
 }
 
 impl std::fmt::Display for Unreachable {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "no gateway answers at {}: start one with `stele up`, or give its address with --url or STELE_URL", self.base)
+        let base = &self.base;
+        match &self.tls_failure {
+            Some(cause) => write!(
+                f,
+                "the TLS connection failed: {cause} (at {base}; for a private certificate authority, pass --ca-file, or set STELE_CA_FILE or \
+                 SSL_CERT_FILE)"
+            ),
+            None => write!(f, "no gateway answers at {base}: start one with `stele up`, or give its address with --url or STELE_URL"),
+        }
     }
 }
 

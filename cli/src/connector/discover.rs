@@ -96,6 +96,9 @@ pub(super) async fn run(args: DiscoverArgs) -> Result<()> {
     if connection.schema_registry.as_ref().is_some_and(|registry| registry.password.is_some()) {
         eprintln!("note: set {registry_variable} to the registry's password for the process that runs the source");
     }
+    for file in [&args.tls_ca, &args.schema_registry_ca].into_iter().flatten() {
+        eprintln!("note: copy '{}' to the secrets folder of the process that runs the source", file.display());
+    }
     write(&path, &text, listed)
 }
 

@@ -27,7 +27,9 @@ fn a_redirect_does_not_turn_a_write_into_a_read() {
 #[test]
 fn an_https_url_is_reached_with_tls() {
     let (address, server) = answer_once("HTTP/1.1 400 Bad Request\r\n\r\n");
-    Finished::of(stele().args(["table", "list", "--url", &format!("https://{address}")])).fails_with(&["TLS connection failed"]);
+    let finished = Finished::of(stele().args(["table", "list", "--url", &format!("https://{address}")]));
+    finished.fails_with(&["TLS connection failed", "--ca-file"]);
+    assert!(!finished.err.contains("stele up"), "{}", finished.err);
     server.join().unwrap();
 }
 
