@@ -59,6 +59,7 @@ fn main() {
         "Tablets",
         &[
             Rpc("write", "Write", "tablet::WriteRequest", "tablet::WriteResponse", Neither),
+            Rpc("write_tablets", "WriteTablets", "tablet::WriteTabletsRequest", "tablet::WriteTabletsResponse", Neither),
             Rpc("delete_range", "DeleteRange", "tablet::DeleteRangeRequest", "tablet::DeleteRangeResponse", Neither),
             Rpc("conditional", "Conditional", "tablet::ConditionalRequest", "tablet::ConditionalResponse", Neither),
             Rpc("transact", "Transact", "tablet::TransactRequest", "Frame", Neither),

@@ -32,6 +32,7 @@ use protocol::rpc::tablet::{
     DeleteRangeResponse, Done, DropStagedRequest, FollowRequest, FollowResponse, PollRequest, PollResponse, PurgeRequest, PurgeResponse,
     ReadRequest, ReadResponse, STALENESS_KEY, ScanRequest, StageRequest, StatusRequest, StatusResponse, Target, TransactRequest, WirePage,
     WirePageRead, WireSeriesPage, WireSeriesRead, WriteRequest, WriteResponse, WriteSamplesRequest, WriteSamplesResponse,
+    WriteTabletsRequest, WriteTabletsResponse,
 };
 use protocol::rpc::tablets_service::tablets_server::Tablets;
 use std::sync::Arc;
@@ -79,6 +80,10 @@ impl Tablets for TabletsService {
         let target = request.get_ref().target;
         let written = write::write(&self.host, request.into_inner()).instrument(span).await?;
         Ok(Response::new(self.host.acknowledge(target, written).await?))
+    }
+
+    async fn write_tablets(&self, request: Request<WriteTabletsRequest>) -> Answer<WriteTabletsResponse> {
+        Ok(Response::new(write::write_tablets(&self.host, request.into_inner()).await))
     }
 
     async fn write_samples(&self, request: Request<WriteSamplesRequest>) -> Answer<WriteSamplesResponse> {

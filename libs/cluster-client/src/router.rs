@@ -11,8 +11,9 @@
 //! the rows in its own range and rejects the rest. Each row takes its result from the tablet that now owns it.
 //!
 //! Packed rows travel as they are. A server of the previous release ignores them, and then receives the same piece as mutations.
-//! `load` routes the columnar batches of bulk loads.
+//! `combined` joins the pieces of one server into one RPC. `load` routes the columnar batches of bulk loads.
 
+mod combined;
 mod durability;
 mod fenced;
 mod load;
@@ -43,7 +44,10 @@ use std::time::Duration;
 
 /// The size at which a piece is split, which keeps requests far below the RPC message limit.
 const MAX_PIECE_BYTES: usize = 4 << 20;
-/// The maximum number of tablets that one batch is sent to concurrently.
+/// The maximum number of tablets that one batch of rows is sent to concurrently. Further ones wait for another commit of the WAL.
+const MAX_CONCURRENT_PIECES: usize = 4096;
+
+/// The same for loads, deletes, samples and transactions.
 pub(super) const MAX_CONCURRENT_WRITES: usize = 8;
 /// How long an overloaded tablet server is retried before its rejection is returned. Rows should wait in the clients, because a
 /// gateway would have to buffer the rows of all of them.
@@ -106,6 +110,8 @@ struct Piece {
     /// The number of rows in the request.
     count: usize,
     request: WriteRequest,
+    /// Its first attempt, if that shares an RPC.
+    combined: Option<Box<combined::Part>>,
 }
 
 /// A piece and the tablet's response to it.
@@ -200,7 +206,7 @@ fn checked_again(cluster: &Cluster, table: &Table, rows: Batch<'_>, piece: &Piec
     let mut erased = ErasedRows::of(&catalog, table.id).filter(|_| piece.request.checked_version > 0)?;
     let request = || WriteRequest { checked_version: catalog.version, ..piece.request.clone() };
     let is_allowed = piece.rows.iter().all(|(_, index)| matches!(check_ledger(&mut erased, rows, *index), Ok(true)));
-    is_allowed.then(|| Piece { rows: piece.rows.clone(), request: request(), ..*piece })
+    is_allowed.then(|| Piece { rows: piece.rows.clone(), request: request(), combined: None, ..*piece })
 }
 
 fn finish(results: Results) -> Result<Vec<Result<Committed>>> {
@@ -232,6 +238,7 @@ fn cut(cluster: &Cluster, table: &Table, rows: Batch<'_>, results: &Results, wri
             writer_epoch: writer.epoch,
             ..rows.request(indices)
         },
+        combined: None,
     };
     Ok(by_tablet.iter().map(|(&t, all)| pieces_of(rows, all).into_iter().map(|some| piece(t, some)).collect()).collect())
 }
@@ -268,9 +275,10 @@ async fn deliver_all(cluster: &Cluster, table: &Table, rows: Batch<'_>, mut by_t
     if by_tablet.len() == 1 {
         return deliver_in_order(cluster, table, rows, by_tablet.swap_remove(0)).await;
     }
+    combined::combine(cluster, table, by_tablet.iter_mut().filter_map(|pieces| pieces.first_mut()));
     let sent = stream::iter(by_tablet)
         .map(|pieces| deliver_in_order(cluster, table, rows, pieces))
-        .buffer_unordered(MAX_CONCURRENT_WRITES)
+        .buffer_unordered(MAX_CONCURRENT_PIECES)
         .collect::<Vec<_>>()
         .await;
     sent.into_iter().flatten().collect()
@@ -318,14 +326,14 @@ async fn deliver_to_one(
     mut uncertain: bool,
     backoff: &mut Backoff,
 ) -> Delivered {
-    let mut renewed: Option<Box<Piece>> = None;
+    let (mut renewed, mut combined): (Option<Box<Piece>>, _) = (None, piece.combined.as_deref());
     loop {
         let piece = renewed.as_deref().unwrap_or(piece);
         let gone = uncertain && cluster.view().tablet(table.id, piece.tablet).is_none();
         let sent = if gone {
             for_successors(cluster, table, rows, piece).map(Delivered::Inherited)
         } else {
-            send_once(cluster, table, piece).await
+            send_once(cluster, table, piece, combined.take()).await
         };
         let error = match sent {
             Ok(delivered) => return delivered,
@@ -351,16 +359,16 @@ fn for_successors(cluster: &Cluster, table: &Table, batch: Batch<'_>, piece: &Pi
     }
     let heir = |(tablet, rows)| {
         let request = WriteRequest { target: Some(Target::new(table.id, tablet)), ..piece.request.clone() };
-        Piece { tablet, rows, count: piece.count, request }
+        Piece { tablet, rows, count: piece.count, request, combined: None }
     };
     Ok(by_tablet.into_iter().map(heir).collect())
 }
 
-async fn send_once(cluster: &Cluster, table: &Table, piece: &Piece) -> Result<Delivered> {
-    let answer = match local_writer(cluster, table, piece.tablet, &piece.request) {
+async fn send_once(cluster: &Cluster, table: &Table, piece: &Piece, combined: Option<&combined::Part>) -> Result<Delivered> {
+    let answer = match local_writer(cluster, table, piece.tablet, &piece.request).filter(|_| combined.is_none()) {
         Some((writer, route)) => cluster.answered(route, local_write::write(writer, piece.request.clone()).map(Ok)).await??,
         // Boxed, because a large future costs every write that moves it.
-        None => Box::pin(send_remote(cluster, table, piece)).await?,
+        None => Box::pin(send_remote(cluster, table, piece, combined)).await?,
     };
     cluster.note_write(piece.tablet, answer.results.iter().map(|row| row.seq).max());
     Ok(Delivered::Answered(Ok(answer)))
@@ -374,7 +382,12 @@ fn local_writer(cluster: &Cluster, table: &Table, tablet: TabletId, request: &Wr
     local_write::accepts(request).then_some((writer, route))
 }
 
-async fn send_remote(cluster: &Cluster, table: &Table, piece: &Piece) -> Result<WriteResponse> {
+async fn send_remote(cluster: &Cluster, table: &Table, piece: &Piece, combined: Option<&combined::Part>) -> Result<WriteResponse> {
+    if let Some(part) = combined
+        && let Some(answer) = part.response(cluster).await?
+    {
+        return Ok(answer);
+    }
     let (mut client, route) = cluster.client(table.id, piece.tablet)?;
     let mut answer = cluster.answered(route, client.write(piece.request.clone())).await?.into_inner();
     if answer.results.is_empty() && !piece.request.packed.is_empty() {

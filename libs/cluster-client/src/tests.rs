@@ -38,6 +38,23 @@ async fn a_batch_is_split_and_answered_in_its_order() {
 }
 
 #[tokio::test]
+async fn the_tablets_of_a_server_share_an_rpc_and_each_row_is_written_once() {
+    let faults = [Fault::NotMine, Fault::Exhausted, Fault::Lost, Fault::LostAndSplit, Fault::DroppedAndSplit];
+    for fault in faults.map(Some).into_iter().chain([None]) {
+        let setup = setup().await;
+        setup.fake.state.lock().faults = Vec::from_iter(fault);
+        setup.fake.state.lock().combined_writes = Some(0);
+        let results = setup.cluster.write(&setup.table, ["z", "a", "k", "d"].map(|key| set(key, "1")).into()).await.unwrap();
+        assert!(results.iter().all(Result::is_ok), "{fault:?}: {results:?}");
+        assert_eq!([0, 2].map(|row| results[row].as_ref().unwrap().seq.0), [3, 2], "{fault:?}");
+        let state = setup.fake.state.lock();
+        assert_eq!(Vec::from_iter(state.rows.values().map(Vec::as_slice)), [b"1"; 4], "{fault:?}");
+        assert_eq!(state.combined_writes, Some(1), "{fault:?}");
+        assert!(fault.is_some() || state.writes == 3);
+    }
+}
+
+#[tokio::test]
 async fn what_was_surely_not_written_is_sent_anew() {
     let setup = setup().await;
     setup.fake.state.lock().faults = vec![Fault::NotMine, Fault::Exhausted, Fault::NotMine];

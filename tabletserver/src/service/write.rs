@@ -12,9 +12,11 @@ use common::row::packed::PackedRows;
 use common::row::{Committed, Mutation, RowMutation};
 use common::schema::{Table, TableKind};
 use common::{Error, Result, limits};
-use futures::future::BoxFuture;
-use protocol::rpc::local_write::LocalWriter;
-use protocol::rpc::tablet::{DeleteRangeRequest, DeleteRangeResponse, RowResult, WriteRequest, WriteResponse, required};
+use futures::future::{BoxFuture, join_all};
+use protocol::rpc::local_write::{self, LocalWriter};
+use protocol::rpc::tablet::{
+    DeleteRangeRequest, DeleteRangeResponse, RowResult, WriteRequest, WriteResponse, WriteTabletsRequest, WriteTabletsResponse, required,
+};
 use std::sync::Arc;
 use storage::Tablet;
 use tracing::Instrument;
@@ -28,6 +30,12 @@ impl LocalWriter for Host {
             self.acknowledge(target, written).await
         })
     }
+}
+
+/// Runs the writes concurrently, so that they share a commit of the WAL. Each has the span and the metrics of a `Write` call.
+pub async fn write_tablets(host: &Arc<Host>, request: WriteTabletsRequest) -> WriteTabletsResponse {
+    let written = join_all(request.writes.into_iter().map(|write| local_write::write(host.clone(), write))).await;
+    WriteTabletsResponse { outcomes: written.into_iter().map(Into::into).collect() }
 }
 
 /// Writes rows; the results are in the order of the request.

@@ -37,11 +37,12 @@ enum Traced {
 }
 
 /// The path of each method. The last entry stands for all unknown paths.
-const METHODS: [(&str, Shape, Traced); 35] = [
+const METHODS: [(&str, Shape, Traced); 36] = [
     ("/stele.v1.Tablets/Read", Shape::Stream, Traced::Always),
     ("/stele.v1.Tablets/Select", Shape::Stream, Traced::Always),
     ("/stele.v1.Tablets/WriteSamples", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/Write", Shape::Unary, Traced::Always),
+    ("/stele.v1.Tablets/WriteTablets", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/DeleteRange", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/Transact", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/Conditional", Shape::Unary, Traced::Always),

@@ -38,7 +38,10 @@ pub use runs::{ApplyRequest, DropStagedRequest, StageRequest};
 pub use samples::*;
 pub use select::{SeriesPage, SeriesPages, SeriesRead, WireSeriesPage, WireSeriesRead};
 pub use transaction::{RecentCommit, RecentCommits, TransactRequest, decode_reply, encode_reply};
-pub use write::{DeleteRangeRequest, DeleteRangeResponse, RowResult, WireMutation, WireRowMutation, WriteRequest, WriteResponse};
+pub use write::{
+    DeleteRangeRequest, DeleteRangeResponse, RowResult, TabletOutcome, WireMutation, WireRowMutation, WriteRequest, WriteResponse,
+    WriteTabletsRequest, WriteTabletsResponse,
+};
 
 use bytes::Bytes;
 use common::ids::{RunId, Seq, TableId, TabletId};

@@ -71,6 +71,8 @@ pub struct State {
     pub writes: usize,
     /// Whether it takes bulk loads, which a server of an earlier release ignores.
     pub takes_loads: bool,
+    /// The number of combined writes. While it is `None`, the server rejects them, as one of an earlier release does.
+    pub combined_writes: Option<usize>,
     /// The load fence of each tablet. It declines a load that was checked at a lower catalog version.
     pub load_fences: BTreeMap<u64, u64>,
     /// The seq of each scan.
@@ -158,6 +160,19 @@ impl Tablets for Fake {
     type SelectStream = futures::stream::Empty<Result<WireSeriesPage, Status>>;
     type ScanStream = BoxStream<'static, Result<ArrowChunk, Status>>;
     type ChangesStream = BoxStream<'static, Result<ArrowChunk, Status>>;
+
+    async fn write_tablets(&self, request: Request<WriteTabletsRequest>) -> Answer<WriteTabletsResponse> {
+        *self.state.lock().combined_writes.as_mut().ok_or_else(|| Status::unimplemented("write_tablets"))? += 1;
+        let mut outcomes = Vec::new();
+        for write in request.into_inner().writes {
+            outcomes.push(match self.write(Request::new(write)).await {
+                // A broken connection ends the whole call.
+                Err(status) if status.details().is_empty() => return Err(status),
+                written => written.map(Response::into_inner).map_err(Error::from).into(),
+            });
+        }
+        Ok(Response::new(WriteTabletsResponse { outcomes }))
+    }
 
     async fn write(&self, request: Request<WriteRequest>) -> Answer<WriteResponse> {
         if let WriteRequest { target: Some(target), load_fence: version @ 1.., .. } = request.get_ref() {

@@ -157,6 +157,52 @@ pub struct WriteResponse {
     pub results: Vec<RowResult>,
 }
 
+/// Writes to several tablets of one server. They run concurrently, and each succeeds or fails alone.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct WriteTabletsRequest {
+    /// Each is for another tablet.
+    #[prost(message, repeated, tag = "1")]
+    pub writes: Vec<WriteRequest>,
+}
+
+/// The outcome of each write, in the order of the request.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct WriteTabletsResponse {
+    /// One for each write.
+    #[prost(message, repeated, tag = "1")]
+    pub outcomes: Vec<TabletOutcome>,
+}
+
+/// What a `Write` call would have returned.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct TabletOutcome {
+    /// The result of each row, unless the write has failed.
+    #[prost(message, repeated, tag = "1")]
+    pub results: Vec<RowResult>,
+    /// The error of the whole write, if it has one.
+    #[prost(message, optional, tag = "2")]
+    pub failure: Option<RowResult>,
+}
+
+impl From<Result<WriteResponse>> for TabletOutcome {
+    fn from(written: Result<WriteResponse>) -> Self {
+        match written {
+            Ok(response) => Self { results: response.results, failure: None },
+            Err(e) => Self { results: Vec::new(), failure: Some(RowResult::refused(&e)) },
+        }
+    }
+}
+
+impl TabletOutcome {
+    /// The response of the write.
+    ///
+    /// # Errors
+    /// That of the write.
+    pub fn to_result(&self) -> Result<WriteResponse> {
+        self.failure.as_ref().and_then(RowResult::error).map_or_else(|| Ok(WriteResponse { results: self.results.clone() }), Err)
+    }
+}
+
 /// Deletes all rows of a range within one tablet, at once.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct DeleteRangeRequest {
