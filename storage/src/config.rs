@@ -66,7 +66,7 @@ pub struct EngineConfig {
     /// The format of new SSTables. Default: the newest. In a cluster, every process must be able to read it.
     pub sstable_version: WriteVersion,
     /// Uncompressed bytes of an SSTable block, wide columns apart. More: better compression and faster scans, dearer
-    /// point reads that miss the cache.
+    /// point reads that miss the cache. A table with a key such as `(user_id, at)` gets half of it.
     pub block_bytes: usize,
     /// Rows of a block at most. More: longer runs for scans of few columns, more to decode for one row.
     pub block_rows: usize,

@@ -34,7 +34,7 @@ pub(super) type Client = TabletsClient<Peer>;
 pub(super) struct Route {
     table: TableId,
     tablet: TabletId,
-    /// `None` for a read replica, which outlasts owners.
+    /// `None` for a read replica, which outlasts owners, and for a call to several tablets.
     epoch: Option<Epoch>,
     server: Option<ServerId>,
 }
@@ -47,6 +47,11 @@ impl Route {
 
     pub(super) fn to_replica(target: Target, server: ServerId) -> Self {
         Self { table: target.table_id(), tablet: target.tablet_id(), epoch: None, server: Some(server) }
+    }
+
+    /// The route of a call to several tablets of this one's server. It is stale only when that server is dead.
+    pub(super) fn to_its_server(self) -> Self {
+        Self { epoch: None, ..self }
     }
 
     /// Whether the tablet has since been moved, split, merged or taken from its owner.

@@ -35,7 +35,7 @@ use common::row::{Committed, RowMutation};
 use common::schema::Table;
 use common::time::Micros;
 use common::{Error, ErrorKind, Result, limits};
-use futures::{FutureExt, StreamExt, stream};
+use futures::FutureExt;
 use protocol::catalog::Tablet;
 use protocol::rpc::local_write::{self, SharedWriter};
 use protocol::rpc::tablet::{RowResult, Target, WriteRequest, WriteResponse};
@@ -44,11 +44,9 @@ use std::time::Duration;
 
 /// The size at which a piece is split, which keeps requests far below the RPC message limit.
 const MAX_PIECE_BYTES: usize = 4 << 20;
-/// The maximum number of tablets that one batch of rows is sent to concurrently. Further ones wait for another commit of the WAL.
-const MAX_CONCURRENT_PIECES: usize = 4096;
-
-/// The same for loads, deletes, samples and transactions.
-pub(super) const MAX_CONCURRENT_WRITES: usize = 8;
+/// The maximum number of tablets that a delete, a batch of samples, a step of a transaction or a fence is sent to concurrently.
+/// Further ones wait for another commit of the WAL.
+pub(super) const MAX_CONCURRENT_WRITES: usize = 128;
 /// How long an overloaded tablet server is retried before its rejection is returned. Rows should wait in the clients, because a
 /// gateway would have to buffer the rows of all of them.
 pub(super) const OVERLOAD_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -110,8 +108,6 @@ struct Piece {
     /// The number of rows in the request.
     count: usize,
     request: WriteRequest,
-    /// Its first attempt, if that shares an RPC.
-    combined: Option<Box<combined::Part>>,
 }
 
 /// A piece and the tablet's response to it.
@@ -206,7 +202,7 @@ fn checked_again(cluster: &Cluster, table: &Table, rows: Batch<'_>, piece: &Piec
     let mut erased = ErasedRows::of(&catalog, table.id).filter(|_| piece.request.checked_version > 0)?;
     let request = || WriteRequest { checked_version: catalog.version, ..piece.request.clone() };
     let is_allowed = piece.rows.iter().all(|(_, index)| matches!(check_ledger(&mut erased, rows, *index), Ok(true)));
-    is_allowed.then(|| Piece { rows: piece.rows.clone(), request: request(), combined: None, ..*piece })
+    is_allowed.then(|| Piece { rows: piece.rows.clone(), request: request(), ..*piece })
 }
 
 fn finish(results: Results) -> Result<Vec<Result<Committed>>> {
@@ -238,7 +234,6 @@ fn cut(cluster: &Cluster, table: &Table, rows: Batch<'_>, results: &Results, wri
             writer_epoch: writer.epoch,
             ..rows.request(indices)
         },
-        combined: None,
     };
     Ok(by_tablet.iter().map(|(&t, all)| pieces_of(rows, all).into_iter().map(|some| piece(t, some)).collect()).collect())
 }
@@ -273,23 +268,26 @@ fn pieces_of<'a>(rows: Batch<'_>, mut indices: &'a [usize]) -> Vec<&'a [usize]> 
 async fn deliver_all(cluster: &Cluster, table: &Table, rows: Batch<'_>, mut by_tablet: Vec<Vec<Piece>>) -> Vec<PieceOutcome> {
     // A set of futures would allocate, and reschedule the task once more.
     if by_tablet.len() == 1 {
-        return deliver_in_order(cluster, table, rows, by_tablet.swap_remove(0)).await;
+        return deliver_in_order(cluster, table, rows, by_tablet.swap_remove(0), None).await;
     }
-    combined::combine(cluster, table, by_tablet.iter_mut().filter_map(|pieces| pieces.first_mut()));
-    let sent = stream::iter(by_tablet)
-        .map(|pieces| deliver_in_order(cluster, table, rows, pieces))
-        .buffer_unordered(MAX_CONCURRENT_PIECES)
-        .collect::<Vec<_>>()
-        .await;
-    sent.into_iter().flatten().collect()
+    combined::deliver(cluster, table, rows, by_tablet).boxed().await
 }
 
+/// The result of a first attempt that a combined write has made.
+type FirstAttempt = Option<Result<WriteResponse>>;
+
 /// Sends the pieces of one tablet. Those behind one that was not written wait for another round.
-async fn deliver_in_order(cluster: &Cluster, table: &Table, rows: Batch<'_>, pieces: Vec<Piece>) -> Vec<PieceOutcome> {
+async fn deliver_in_order(
+    cluster: &Cluster,
+    table: &Table,
+    rows: Batch<'_>,
+    pieces: Vec<Piece>,
+    mut first: FirstAttempt,
+) -> Vec<PieceOutcome> {
     let mut outcomes = Vec::with_capacity(pieces.len());
     for piece in pieces {
         let from = outcomes.len();
-        deliver(cluster, table, rows, piece, &mut outcomes).await;
+        deliver(cluster, table, rows, piece, &mut first, &mut outcomes).await;
         if outcomes[from..].iter().any(|(_, outcome)| outcome.as_ref().is_err_and(Error::is_retryable)) {
             break;
         }
@@ -299,11 +297,18 @@ async fn deliver_in_order(cluster: &Cluster, table: &Table, rows: Batch<'_>, pie
 
 /// Sends a piece until its outcome is known or the retry deadline has passed; if its tablet is no more, to those that have its
 /// rows.
-async fn deliver(cluster: &Cluster, table: &Table, rows: Batch<'_>, piece: Piece, outcomes: &mut Vec<PieceOutcome>) {
+async fn deliver(
+    cluster: &Cluster,
+    table: &Table,
+    rows: Batch<'_>,
+    piece: Piece,
+    first: &mut FirstAttempt,
+    outcomes: &mut Vec<PieceOutcome>,
+) {
     let mut backoff = Backoff::with_timeout(RETRY_TIMEOUT);
     let mut open = vec![(piece, false)];
     while let Some((piece, uncertain)) = open.pop() {
-        match deliver_to_one(cluster, table, rows, &piece, uncertain, &mut backoff).await {
+        match deliver_to_one(cluster, table, rows, &piece, first, uncertain, &mut backoff).await {
             Delivered::Answered(outcome) => outcomes.push((piece, outcome)),
             Delivered::Inherited(pieces) => open.extend(pieces.into_iter().map(|piece| (piece, true))),
         }
@@ -323,17 +328,20 @@ async fn deliver_to_one(
     table: &Table,
     rows: Batch<'_>,
     piece: &Piece,
+    first: &mut FirstAttempt,
     mut uncertain: bool,
     backoff: &mut Backoff,
 ) -> Delivered {
-    let (mut renewed, mut combined): (Option<Box<Piece>>, _) = (None, piece.combined.as_deref());
+    let mut renewed: Option<Box<Piece>> = None;
     loop {
         let piece = renewed.as_deref().unwrap_or(piece);
         let gone = uncertain && cluster.view().tablet(table.id, piece.tablet).is_none();
-        let sent = if gone {
+        let sent = if let Some(attempt) = first.take() {
+            attempt.map(|response| Delivered::Answered(Ok(response)))
+        } else if gone {
             for_successors(cluster, table, rows, piece).map(Delivered::Inherited)
         } else {
-            send_once(cluster, table, piece, combined.take()).await
+            send_once(cluster, table, piece).await
         };
         let error = match sent {
             Ok(delivered) => return delivered,
@@ -359,19 +367,23 @@ fn for_successors(cluster: &Cluster, table: &Table, batch: Batch<'_>, piece: &Pi
     }
     let heir = |(tablet, rows)| {
         let request = WriteRequest { target: Some(Target::new(table.id, tablet)), ..piece.request.clone() };
-        Piece { tablet, rows, count: piece.count, request, combined: None }
+        Piece { tablet, rows, count: piece.count, request }
     };
     Ok(by_tablet.into_iter().map(heir).collect())
 }
 
-async fn send_once(cluster: &Cluster, table: &Table, piece: &Piece, combined: Option<&combined::Part>) -> Result<Delivered> {
-    let answer = match local_writer(cluster, table, piece.tablet, &piece.request).filter(|_| combined.is_none()) {
+async fn send_once(cluster: &Cluster, table: &Table, piece: &Piece) -> Result<Delivered> {
+    let answer = match local_writer(cluster, table, piece.tablet, &piece.request) {
         Some((writer, route)) => cluster.answered(route, local_write::write(writer, piece.request.clone()).map(Ok)).await??,
         // Boxed, because a large future costs every write that moves it.
-        None => Box::pin(send_remote(cluster, table, piece, combined)).await?,
+        None => Box::pin(send_remote(cluster, table, piece)).await?,
     };
-    cluster.note_write(piece.tablet, answer.results.iter().map(|row| row.seq).max());
+    note_write(cluster, piece, &answer);
     Ok(Delivered::Answered(Ok(answer)))
+}
+
+fn note_write(cluster: &Cluster, piece: &Piece, response: &WriteResponse) {
+    cluster.note_write(piece.tablet, response.results.iter().map(|row| row.seq).max());
 }
 
 /// The server of a tablet, if it is in this process and takes `request` that way.
@@ -382,12 +394,7 @@ fn local_writer(cluster: &Cluster, table: &Table, tablet: TabletId, request: &Wr
     local_write::accepts(request).then_some((writer, route))
 }
 
-async fn send_remote(cluster: &Cluster, table: &Table, piece: &Piece, combined: Option<&combined::Part>) -> Result<WriteResponse> {
-    if let Some(part) = combined
-        && let Some(answer) = part.response(cluster).await?
-    {
-        return Ok(answer);
-    }
+async fn send_remote(cluster: &Cluster, table: &Table, piece: &Piece) -> Result<WriteResponse> {
     let (mut client, route) = cluster.client(table.id, piece.tablet)?;
     let mut answer = cluster.answered(route, client.write(piece.request.clone())).await?.into_inner();
     if answer.results.is_empty() && !piece.request.packed.is_empty() {

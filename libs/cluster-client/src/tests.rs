@@ -55,6 +55,30 @@ async fn the_tablets_of_a_server_share_an_rpc_and_each_row_is_written_once() {
 }
 
 #[tokio::test]
+async fn a_write_or_delete_on_many_tablets_waits_for_one_commit() {
+    let setup = setup().await;
+    let mut keys = vec!["a".to_owned(), "h".to_owned(), "p".to_owned()];
+    let mut tablets = vec![(3, 0)];
+    for half in [16, 8, 4, 2, 1] {
+        for (tablet, start) in std::mem::take(&mut tablets) {
+            keys.push(format!("p{:02}", start + half));
+            setup.fake.state.lock().split(tablet, keys[keys.len() - 1].clone());
+            tablets.extend([(10 * tablet, start), (10 * tablet + 1, start + half)]);
+        }
+    }
+    setup.fake.state.lock().commit = Some(tokio::sync::Barrier::new(keys.len()).into());
+    while setup.cluster.catalog().version < setup.catalog.borrow().version {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    let both = async {
+        let results = setup.cluster.write(&setup.table, keys.iter().map(|key| set(key, "1")).collect()).await.unwrap();
+        assert!(results.iter().all(Result::is_ok), "{results:?}");
+        assert_eq!(setup.cluster.delete(&setup.table, vec![KeyRange::ALL]).await.unwrap(), 34);
+    };
+    tokio::time::timeout(Duration::from_secs(20), both).await.expect("some tablets waited for the commit of others");
+}
+
+#[tokio::test]
 async fn what_was_surely_not_written_is_sent_anew() {
     let setup = setup().await;
     setup.fake.state.lock().faults = vec![Fault::NotMine, Fault::Exhausted, Fault::NotMine];

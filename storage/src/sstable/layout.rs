@@ -4,6 +4,7 @@ use super::encode::MAX_PARTS;
 use crate::EngineConfig;
 use crate::event_time::time_part;
 use crate::format::SstableVersion;
+use crate::slice::is_by_entity;
 use bytes::Bytes;
 use common::ids::FamilyId;
 use common::schema::{KeyPart, KeySchema, Table, TableKind};
@@ -63,11 +64,17 @@ pub(crate) struct KeyParts {
     derived: bool,
     /// The one with the event time.
     time: Option<usize>,
+    is_by_entity: bool,
 }
 
 impl KeyParts {
     pub(crate) fn of(table: &Table) -> Self {
-        Self { parts: table.key.clone().into(), derived: table.kind == TableKind::Derived, time: time_part(table) }
+        Self {
+            parts: table.key.clone().into(),
+            derived: table.kind == TableKind::Derived,
+            time: time_part(table),
+            is_by_entity: is_by_entity(table),
+        }
     }
 
     fn schema(&self) -> KeySchema<'_> {
@@ -129,19 +136,15 @@ impl Layout {
         if self.kinds.is_empty() { None } else { self.kinds.get(&(family, qualifier.clone())).copied() }
     }
 
-    /// Whether the key is an entity and then a time. A read of one entity takes a few rows from a block of each time slice.
-    fn is_by_entity(&self) -> bool {
-        self.keys.time.is_some_and(|part| part > 0)
-    }
-
-    /// Whether the numbers of a block count with their packed size, which gives scans longer blocks.
+    /// Whether the numbers of a block count with their packed size, which gives scans longer blocks. If the time follows another part of
+    /// the key, blocks stay short, because a read of one prefix fetches a block of each time slice.
     pub(super) fn counts_packed_bytes(&self) -> bool {
-        self.version >= SstableVersion::V5 && !self.is_by_entity()
+        self.version >= SstableVersion::V5 && self.keys.time.is_none_or(|part| part == 0)
     }
 
     /// The bytes at which a columnar block ends. Much of a row read's work follows the size of its blocks.
     pub(super) fn columnar_block_bytes(&self) -> usize {
-        if self.is_by_entity() { self.block_bytes / 2 } else { self.block_bytes }
+        if self.keys.is_by_entity { self.block_bytes / 2 } else { self.block_bytes }
     }
 
     /// Bytes of a key before its event time, if it has one.
@@ -152,5 +155,23 @@ impl Layout {
     /// See [`KeySchema::cut`]; `None` also for more parts than a block keeps apart.
     pub(super) fn cut<'k>(&self, keys: &[&'k [u8]]) -> Option<Vec<Vec<&'k [u8]>>> {
         if self.keys.parts.len() <= MAX_PARTS { self.keys.schema().cut(keys) } else { None }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::ids::TableId;
+    use serde_json::json;
+
+    #[test]
+    fn only_a_table_by_entity_has_half_blocks() {
+        let (user, at, config) = (json!({"user": "int64"}), json!({"at": "timestamp"}), EngineConfig::default());
+        let block_bytes = |key| {
+            let spec = serde_json::from_value(json!({"name": "t.events", "key": key, "time_column": "at"})).unwrap();
+            Layout::new(&config, &Table::create(TableId(1), TableKind::Raw, spec).unwrap()).columnar_block_bytes()
+        };
+        assert_eq!(block_bytes([&user, &at]), config.block_bytes / 2);
+        assert_eq!(block_bytes([&at, &user]), config.block_bytes);
     }
 }

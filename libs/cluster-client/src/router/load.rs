@@ -30,6 +30,8 @@ use std::collections::BTreeMap;
 
 /// A larger load does not fit one message with its framing, and is written in the ordinary way.
 const MAX_ATTACHED_BYTES: usize = limits::MAX_RPC_MESSAGE_BYTES - (1 << 20);
+/// The maximum number of tablets that build the SSTables of one load concurrently.
+const MAX_CONCURRENT_LOADS: usize = 8;
 
 /// The result of a load. All rows that it does not list are stored.
 #[derive(Debug, Default)]
@@ -113,7 +115,7 @@ impl Cluster {
         while !parts.is_empty() {
             let by_tablet = self.split_parts(table, std::mem::take(&mut parts)).await?;
             let sent = stream::iter(by_tablet).map(|(tablet, parts)| self.load_tablet(table, tablet, parts, &checked));
-            for outcome in sent.buffer_unordered(MAX_CONCURRENT_WRITES).collect::<Vec<_>>().await {
+            for outcome in sent.buffer_unordered(MAX_CONCURRENT_LOADS).collect::<Vec<_>>().await {
                 match outcome? {
                     Outcome::Done(done) => {
                         loaded.rejected.extend(done.rejected);

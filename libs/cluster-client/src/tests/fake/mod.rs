@@ -30,7 +30,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio::sync::watch;
+use tokio::sync::{Barrier, watch};
 use tokio_stream::wrappers::{TcpListenerStream, WatchStream};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -78,6 +78,8 @@ pub struct State {
     /// The seq of each scan.
     pub scans: Vec<u64>,
     pub ranges: BTreeMap<u64, KeyRange>,
+    /// Writes and deletes wait here for each other, as for a commit of the WAL.
+    pub commit: Option<Arc<Barrier>>,
 }
 
 #[derive(Clone, Default)]
@@ -87,7 +89,7 @@ pub struct Fake {
 
 impl State {
     /// Two tablets with new ids in place of one, which have what it had.
-    fn split(&mut self, tablet: u64, at: impl Into<bytes::Bytes>) {
+    pub fn split(&mut self, tablet: u64, at: impl Into<bytes::Bytes>) {
         let at = at.into();
         let range = self.ranges.remove(&tablet).unwrap();
         let parts = [KeyRange { end: Some(at.clone()), ..range.clone() }, KeyRange { start: at, ..range }];
@@ -110,6 +112,11 @@ impl State {
 impl Fake {
     fn fault(&self) -> Option<Fault> {
         self.state.lock().faults.pop()
+    }
+
+    async fn commit(&self) {
+        let Some(barrier) = self.state.lock().commit.clone() else { return };
+        barrier.wait().await;
     }
 }
 
@@ -175,6 +182,7 @@ impl Tablets for Fake {
     }
 
     async fn write(&self, request: Request<WriteRequest>) -> Answer<WriteResponse> {
+        self.commit().await;
         if let WriteRequest { target: Some(target), load_fence: version @ 1.., .. } = request.get_ref() {
             self.state.lock().load_fences.insert(target.tablet, *version);
         }
@@ -187,6 +195,7 @@ impl Tablets for Fake {
         match fault {
             Some(Fault::NotMine) => return Err(Error::not_mine("moved").into()),
             Some(Fault::Exhausted) => return Err(Error::exhausted("full", Duration::from_millis(1)).into()),
+            Some(Fault::Stuck) => std::future::pending().await,
             _ => {}
         }
         let mut state = self.state.lock();
@@ -230,6 +239,7 @@ impl Tablets for Fake {
     }
 
     async fn delete_range(&self, request: Request<DeleteRangeRequest>) -> Answer<DeleteRangeResponse> {
+        self.commit().await;
         let (request, fault) = (request.into_inner(), self.fault());
         if fault == Some(Fault::NotMine) {
             return Err(Error::not_mine("moved").into());
