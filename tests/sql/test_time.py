@@ -90,6 +90,31 @@ def test_lifetime_totals_refuse_a_new_table_and_another_aggregate(sql, name, cha
     assert refreshed(sql, f"{name}_totals") == [("ann", 1005)]
 
 
+def test_a_delete_and_a_drop_warn_of_the_totals_of_expired_rows(server, sql):
+    def notices_of(statement):
+        notices.clear()
+        sql.execute(statement)
+        return [notice for notice in notices if "totals of expired rows" in notice]
+
+    notices = []
+    sql.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    sql.execute(f"create table dues {COLUMNS} with (time_column = at)")
+    sql.execute("insert into dues values ('ann', now() - interval '20 days', 1000), ('ann', now(), 5)")
+    sql.execute("create materialized view due_totals with (expired = keep) as select who, sum(cents) as cents from dues group by 1")
+    sql.execute("create materialized view due_now as select who, sum(cents) as cents from dues group by 1")
+    assert notices_of("delete from dues where who = 'bob'") == []
+    sql.execute("alter table dues set (retention = '10 days')")
+    for statement in "delete from dues where who = 'ann'", "delete from dues where cents > 0", "truncate dues":
+        [notice] = notices_of(statement)
+        assert notice.startswith("materialized view public.due_totals keeps"), statement
+    assert refreshed(sql, "due_totals") == [("ann", 1000)]
+    assert notices_of("drop materialized view due_now") == []
+    [notice] = notices_of("drop materialized view due_totals")
+    assert "stele derived rollback" in notice
+    server.rest.post(f"/v1/environments/{server.rest.get('/v1/environments')['rollbacks'][-1]['environment']}/promote")
+    assert refreshed(sql, "due_totals") == [("ann", 1000)]
+
+
 def test_redefined_lifetime_totals_go_on_with_deltas(sql):
     sql.execute(f"create table fees {COLUMNS} with (time_column = at)")
     sql.execute("insert into fees values ('ann', now() - interval '20 days', 1000), ('ann', now(), 5)")

@@ -58,6 +58,9 @@ pub trait Host: Send + Sync {
         false
     }
 
+    /// The warnings for a `DELETE` from a table.
+    fn deletion_notices(&self, table: &Table) -> Vec<String>;
+
     /// Requires unmasked access to these columns of all rows, and audits the read. `None` stands for all columns.
     fn authorize_read<'a>(&'a self, table: &'a Arc<Table>, columns: Option<&'a [String]>) -> BoxFuture<'a, Result<()>>;
 

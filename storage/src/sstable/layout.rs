@@ -161,12 +161,15 @@ impl Layout {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::ids::TableId;
+    use common::ids::{Incarnation, ServerId, TableId};
+    use common::time::SystemClock;
+    use object_store::memory::InMemory;
     use serde_json::json;
 
     #[test]
     fn only_a_table_by_entity_has_half_blocks() {
-        let (user, at, config) = (json!({"user": "int64"}), json!({"at": "timestamp"}), EngineConfig::default());
+        let (user, at) = (json!({"user": "int64"}), json!({"at": "timestamp"}));
+        let config = EngineConfig::with_object_log(ServerId(1), Incarnation(1), Arc::new(InMemory::new()), SystemClock::shared());
         let block_bytes = |key| {
             let spec = serde_json::from_value(json!({"name": "t.events", "key": key, "time_column": "at"})).unwrap();
             Layout::new(&config, &Table::create(TableId(1), TableKind::Raw, spec).unwrap()).columnar_block_bytes()

@@ -41,4 +41,5 @@ pub(crate) mod rights;
 pub(crate) mod seeds;
 mod source_freshness;
 pub(crate) mod stream_history;
+pub mod totals;
 pub mod unit_tests;

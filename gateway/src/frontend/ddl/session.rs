@@ -16,6 +16,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
 use operations::deploy::column_changes::wait_for_tablets;
 use operations::deploy::ddl::Committed;
+use operations::deploy::totals;
 use protocol::catalog::Author;
 use sql_dialect::client::SessionZone;
 use sql_dialect::ddl::{Action, OnCommit};
@@ -66,6 +67,8 @@ impl Session<'_> {
         self.outcome.has_changed |= committed.catalog.is_some();
         self.outcome.notices.append(&mut scope.notices);
         self.outcome.notices.extend(committed.notices);
+        let (now, removed) = (self.app.cluster.clock().now(), scope.changes.tables.remove.iter());
+        self.outcome.notices.extend(removed.filter_map(|name| totals::drop_notice(&scope.catalog, name, &scope.caller, now)));
         for spec in scope.changes.tables.create.iter().chain(&scope.changes.tables.change) {
             self.note_lost_types(&spec.name, !spec.sql_types.is_empty());
         }

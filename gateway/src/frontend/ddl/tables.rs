@@ -11,7 +11,7 @@ use common::schema::{Generated, SqlType, Table, TableKind, TableSpec};
 use common::time::Micros;
 use common::value::{Value, ValueType};
 use common::{Error, Reason, Result};
-use operations::deploy::readers;
+use operations::deploy::{readers, totals};
 use operations::retention::RollupDeletion;
 use sql_dialect::ddl::{Action, ColumnType, DefaultValue, Name, ObjectKind, like, new_spec};
 use std::collections::HashMap;
@@ -244,6 +244,7 @@ pub(super) async fn truncate(session: &mut Session<'_>, names: Vec<Name>, restar
             rollup.check().await?;
         }
         tables.push(gate::writable_table(cluster, &table.name).await?);
+        session.outcome.notices.extend(totals::deletion_notices(&scope.catalog, &table, &scope.caller, cluster.clock().now()));
     }
     session.outcome.truncated = tables.extract_if(.., |table| !table.is_metrics()).map(|table| (table, restart_identity)).collect();
     for (done, table) in tables.iter().enumerate() {

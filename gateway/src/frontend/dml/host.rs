@@ -18,6 +18,7 @@ use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::ScalarValue;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
+use operations::deploy::totals;
 use query::authorization::Caller;
 use query::client::{Argument, Description, Input, PgType, Pins, PostgresOptions, StatementOptions};
 use sql_dialect::ddl::check_database;
@@ -113,6 +114,10 @@ impl Host for SessionHost<'_> {
 
     fn may_check_hidden_keys(&self, table: &Table, key: &[String]) -> bool {
         self.caller().may_check_hidden_keys(table, key)
+    }
+
+    fn deletion_notices(&self, table: &Table) -> Vec<String> {
+        totals::deletion_notices(&self.cluster().catalog(), table, &self.caller(), self.cluster().clock().now())
     }
 
     fn authorize_read<'a>(&'a self, table: &'a Arc<Table>, columns: Option<&'a [String]>) -> BoxFuture<'a, Result<()>> {

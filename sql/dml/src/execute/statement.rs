@@ -4,7 +4,7 @@ use super::relation::Relation;
 use super::returning::Returning;
 use super::state::Executor;
 use crate::metrics::StatementMeter;
-use crate::syntax::{Body, Dml, nested_name};
+use crate::syntax::{Body, Dml, Verb, nested_name};
 use crate::transaction::unreadable;
 use crate::values::Datum;
 use common::Result;
@@ -60,6 +60,9 @@ impl Executor<'_> {
             Body::Insert(_) | Body::Modify(..) => {}
         }
         let table = self.host.writable(&dml.table).await?;
+        if dml.verb == Verb::Delete {
+            self.transaction.warnings.extend(self.host.deletion_notices(&table));
+        }
         let (relation, by_key) = (Relation { dml, table: &table }, self.key_delete(dml, &table).filter(|_| self.nested.is_empty()));
         if self.transaction.has_writes() && (by_key.is_some() || matches!(dml.body, Body::Insert(_))) {
             self.show_writes(dml.queries(), None).await?;
