@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import time
 
@@ -101,18 +102,26 @@ def test_a_delete_and_a_drop_warn_of_the_totals_of_expired_rows(server, sql):
     sql.execute(f"create table dues {COLUMNS} with (time_column = at)")
     sql.execute("insert into dues values ('ann', now() - interval '20 days', 1000), ('ann', now(), 5)")
     sql.execute("create materialized view due_totals with (expired = keep) as select who, sum(cents) as cents from dues group by 1")
+    sql.execute(f"create table other_dues {COLUMNS}")
     sql.execute("create materialized view due_now as select who, sum(cents) as cents from dues group by 1")
     assert notices_of("delete from dues where who = 'bob'") == []
     sql.execute("alter table dues set (retention = '10 days')")
-    for statement in "delete from dues where who = 'ann'", "delete from dues where cents > 0", "truncate dues":
+    assert "public.due_totals keeps" in server.rest.call("DELETE", "/v1/tables/public.dues/rows?who=bob")["warning"]
+    merge = "merge into dues using (values ('ann')) v(name) on who = name when matched then delete"
+    for statement in "delete from dues where who = 'ann'", "delete from dues where cents > 0", merge, "truncate dues":
         [notice] = notices_of(statement)
         assert notice.startswith("materialized view public.due_totals keeps"), statement
     assert refreshed(sql, "due_totals") == [("ann", 1000)]
     assert notices_of("drop materialized view due_now") == []
-    [notice] = notices_of("drop materialized view due_totals")
-    assert "stele derived rollback" in notice
-    server.rest.post(f"/v1/environments/{server.rest.get('/v1/environments')['rollbacks'][-1]['environment']}/promote")
-    assert refreshed(sql, "due_totals") == [("ann", 1000)]
+    sql.execute("insert into dues values ('ann', now(), 7)")
+    for statement in "drop materialized view due_totals", "drop table dues cascade":
+        [notice] = notices_of(statement)
+        sql.execute("create materialized view due_later as select count(*) from other_dues; drop materialized view due_later")
+        for command in re.findall("`stele (.*?)`", notice):
+            status, errors = cli(server, *command.split(), "public.dues" if "undrop" in command else "--yes")
+            assert status == 0, errors
+        assert refreshed(sql, "due_totals") == [("ann", 1007)], statement
+    assert notices_of("drop materialized view due_totals purge") == []
 
 
 def test_redefined_lifetime_totals_go_on_with_deltas(sql):

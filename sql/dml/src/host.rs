@@ -58,7 +58,7 @@ pub trait Host: Send + Sync {
         false
     }
 
-    /// The warnings for a `DELETE` from a table.
+    /// The warnings for a statement that deletes from a table.
     fn deletion_notices(&self, table: &Table) -> Vec<String>;
 
     /// Requires unmasked access to these columns of all rows, and audits the read. `None` stands for all columns.

@@ -51,7 +51,11 @@ pub(super) async fn run(
     (if_exists, cascade): (bool, bool),
     purges: bool,
 ) -> Result<()> {
-    let (before, _) = session.commit(&|scope| drop_objects(scope, kind, &names, if_exists, cascade)).await?;
+    let resolve = |scope: &mut Scope| {
+        scope.purges = purges;
+        drop_objects(scope, kind, &names, if_exists, cascade)
+    };
+    let (before, _) = session.commit(&resolve).await?;
     let (cluster, change) = (&session.app.cluster, &before.changes.tables);
     let environment = format!("{UNDO}{}", change.base + 1);
     if purges && !change.remove.is_empty() && cluster.catalog().retired.values().any(|retired| retired.environment() == environment) {

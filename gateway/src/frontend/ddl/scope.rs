@@ -26,6 +26,8 @@ pub(super) struct Scope {
     pub catalog: Arc<Catalog>,
     pub changes: Changes,
     pub notices: Vec<String>,
+    /// Whether the statement also deletes what is kept to undo its drops.
+    pub purges: bool,
 }
 
 pub(super) fn kind_of(table: &Table) -> ObjectKind {
@@ -73,7 +75,7 @@ impl Scope {
         let search_path =
             statement.options.postgres.as_ref().map_or_else(|| vec![DEFAULT_SCHEMA.to_owned()], |session| session.search_path.clone());
         let tables = DdlChange { base: catalog.definitions_version, summary, ..DdlChange::default() };
-        Self { caller, catalog, changes: Changes { tables, search_path, ..Changes::default() }, notices: Vec::new() }
+        Self { caller, catalog, changes: Changes { tables, search_path, ..Changes::default() }, notices: Vec::new(), purges: false }
     }
 
     /// Turns the error into a notice if the statement has `IF EXISTS` or `IF NOT EXISTS`.

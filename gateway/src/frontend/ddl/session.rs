@@ -67,8 +67,10 @@ impl Session<'_> {
         self.outcome.has_changed |= committed.catalog.is_some();
         self.outcome.notices.append(&mut scope.notices);
         self.outcome.notices.extend(committed.notices);
-        let (now, removed) = (self.app.cluster.clock().now(), scope.changes.tables.remove.iter());
-        self.outcome.notices.extend(removed.filter_map(|name| totals::drop_notice(&scope.catalog, name, &scope.caller, now)));
+        if !scope.purges {
+            let now = self.app.cluster.clock().now();
+            self.outcome.notices.extend(totals::drop_notices(&scope.catalog, &scope.changes.tables, &scope.caller, now));
+        }
         for spec in scope.changes.tables.create.iter().chain(&scope.changes.tables.change) {
             self.note_lost_types(&spec.name, !spec.sql_types.is_empty());
         }

@@ -1,15 +1,16 @@
 //! Range deletes: a query string with key parts and bounds goes in, and the matching key ranges are deleted.
 
-use crate::rest::App;
 use crate::rest::extract::buffered;
 use crate::rest::problem::{ApiError, Problem};
 use crate::rest::row_query::{BOUNDS, RowParams, RowQuery};
+use crate::rest::{App, authorized};
 use axum::extract::{Path, RawQuery, Request, State};
 use cluster_client::kept_rollups;
 use cluster_client::rows::json::JsonRows;
 use common::key::KeyRange;
 use common::value::ValueType;
 use common::{Error, Result};
+use operations::deploy::totals;
 use serde::Serialize;
 use std::sync::Arc;
 use utoipa::ToSchema;
@@ -22,7 +23,7 @@ const READ_ONLY_OPTIONS: [&str; 7] = ["columns", "limit", "page_token", "order",
 pub struct Deleted {
     /// The number of per-tablet parts of the range. Each part was deleted atomically.
     parts: usize,
-    /// Set if the roll-ups of a metrics table may still have expired samples of the range.
+    /// Set if roll-ups or lifetime totals may keep results of expired rows of the range.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
 }
@@ -57,7 +58,8 @@ pub async fn range(
     }
     let rows = JsonRows::new(app.cluster.find_writable(&name).await?);
     let ranges = ranges(&rows, &query.unwrap_or_default())?;
-    let warning = ranges.iter().find_map(|range| kept_rollups(rows.table(), range));
+    let totals = totals::deletion_notices(&app.cluster.catalog(), rows.table(), &authorized::caller(&app), app.cluster.clock().now());
+    let warning = ranges.iter().find_map(|range| kept_rollups(rows.table(), range)).or_else(|| totals.into_iter().next());
     let parts = app.cluster.delete(rows.table(), ranges).await?;
     Ok(axum::Json(Deleted { parts, warning }))
 }

@@ -4,7 +4,7 @@ use super::relation::Relation;
 use super::returning::Returning;
 use super::state::Executor;
 use crate::metrics::StatementMeter;
-use crate::syntax::{Body, Dml, Verb, nested_name};
+use crate::syntax::{Action, Body, Dml, nested_name};
 use crate::transaction::unreadable;
 use crate::values::Datum;
 use common::Result;
@@ -60,7 +60,7 @@ impl Executor<'_> {
             Body::Insert(_) | Body::Modify(..) => {}
         }
         let table = self.host.writable(&dml.table).await?;
-        if dml.verb == Verb::Delete {
+        if matches!(&dml.body, Body::Modify(modify, _) if modify.clauses.iter().any(|clause| clause.action == Action::Delete)) {
             self.transaction.warnings.extend(self.host.deletion_notices(&table));
         }
         let (relation, by_key) = (Relation { dml, table: &table }, self.key_delete(dml, &table).filter(|_| self.nested.is_empty()));
