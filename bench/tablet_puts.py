@@ -33,6 +33,13 @@ def puts(cluster: processes.Cluster) -> float:
     )
 
 
+def wal_commits_and_flushes(cluster: processes.Cluster) -> tuple[float, float]:
+    def total(name: str) -> float:
+        return sum(server.rest.metric(name) for server in cluster.servers)
+
+    return total("stele_wal_commits_total"), total("stele_flushes_total")
+
+
 def failover_seconds(cluster: processes.Cluster) -> float:
     def tablets() -> list[dict[str, object]]:
         return list(cluster.rest.get("/v1/cluster")["tablets"])
@@ -85,6 +92,8 @@ def measure(
             (puts(cluster) - before) / (time.monotonic() - began),
             meter.micros_per_event(load.stored_events),
         )
+        commits, flushes = wal_commits_and_flushes(cluster)
+        print(f"  {commits:.0f} WAL commits and {flushes:.0f} flushes in {time.monotonic() - began:.0f} s", flush=True)
         seconds = failover_seconds(cluster)
         print(
             f"{tablets} tablets: {rate:.1f} puts/s, failover in {seconds:.1f} s, {sum(bool(one.error) for one in sent)} requests refused",
