@@ -139,7 +139,7 @@ run_part() {
     weeks) postgres; speed weeks ;;
     remote-weeks) store; speed "$1" --minio "$tools/minio/bin/minio" ;;
     tablet-puts) store; script tablet_puts --minio "$tools/minio/bin/minio" ;;
-    growth) STELE_TEST_LONG=1 measure cargo test --locked -p storage --lib -- --nocapture many_tablets up_to_500_tb ;;
+    growth) STELE_TEST_LONG=1 measure cargo test --locked -p storage --lib -- --nocapture many_tablets strategy::growth ;;
     small-reads) postgres; script postgres_reads --rounds 5 --seconds 1.5 ;;
     cassandra) grep -A 1 'cassandra-all' bench/cassandra/pom.xml; measure bench/cassandra/run.sh "$stele" rounds=3 rows=500000 reads=15000 ;;
     pgbench) postgres; script pgbench ;;

@@ -1,7 +1,7 @@
 //! Growth simulation: 25,000 events/s of random users until 500 TB are stored, under the real compaction picker and split threshold.
 //!
 //! SSTables are manifest entries without data. The users are uniform, so one tablet stands for all. The time between flushes is
-//! calculated from the default budgets, and calibrated on `tests/remote/many_tablets.rs`.
+//! calculated from the default budgets, and calibrated on the cluster of `bench/tablet_puts.py`.
 
 use super::simulation::file;
 use super::{Choice, PickerInput, Strategy, months_until};
@@ -120,6 +120,14 @@ fn sstables_and_puts_stay_bounded_up_to_500_tb() {
         assert!(sstables <= 1_000_000 && flushes < wal / 2.0);
         assert!(terabytes < 500.0 || flushes + wal <= storage / 5.0);
     }
+}
+
+#[test]
+fn the_simulated_puts_of_2000_tablets_are_a_little_above_the_measured_ones() {
+    // Puts per second without those of the WAL, from bench/tablet-puts.md. That run lasts five minutes, and has few compactions.
+    let (measured, simulated) = (48, one_hour(2000).puts * 2000 / 3600);
+    println!("{simulated} puts/s of flushes and compactions");
+    assert!((measured..=measured * 3 / 2).contains(&simulated));
 }
 
 #[test]
