@@ -145,7 +145,9 @@ async fn commit(node: &Node, mut command: Command) -> Result<Reply> {
         alerts::settle_dropped(node, &command).await?;
     }
     let before = node.state();
-    let (index, reply) = node.batcher.propose(command, Feature::Batches.is_known(node)).await?;
+    // Release 0.3.0 cannot read a batch. A rollback to it stays possible until an upgraded runner has made a cut.
+    let may_share = Feature::Batches.is_known(node) && !before.state.cuts.is_empty();
+    let (index, reply) = node.batcher.propose(command, may_share).await?;
     drop((permit, gate));
     node.wake.notify_one();
     if alters || writes_records {

@@ -65,6 +65,8 @@ struct Request {
     fingerprint: String,
     resumed: u64,
     age_rules: u64,
+    /// Setting `expired` keeps the fingerprint, but recomputes a table of release 0.3.0.
+    is_undecided: bool,
     /// The inputs that await their snapshot, or a poll.
     unready_inputs: usize,
 }
@@ -164,7 +166,8 @@ impl Targets {
         let earliest: Vec<_> = inputs.clone().filter(|_| is_first_build).map(|input| at.versions.earliest_of(input.id)).collect();
         let unready = inputs.filter(|input| at.versions.is_expired(input.id) || captured::awaits_snapshot(at.catalog, &input.name));
         let (fingerprint, resumed) = (artifact.fingerprint.clone(), published.map_or(0, |published| published.resumed));
-        let request = Some(Request { fingerprint, resumed, age_rules: clock.age_rules(), unready_inputs: unready.count() });
+        let (age_rules, is_undecided) = (clock.age_rules(), clock.is_undecided());
+        let request = Some(Request { fingerprint, resumed, age_rules, is_undecided, unready_inputs: unready.count() });
         let (is_known, is_scheduled) = (self.floors.contains_key(&table), self.is_scheduled(table, artifact, at.now));
         let floor = self.floors.entry(table).or_default();
         if floor.request != request || is_scheduled || (is_first_build && floor.earliest != earliest) {
