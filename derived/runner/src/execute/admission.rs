@@ -4,10 +4,13 @@
 //! [`BASE_SLICE`]. When long runs occupy all workers, the oldest keep theirs and always finish. The last [`SHARED_WORKERS`] are shared:
 //! a run there is stopped once it has taken longer than the slice of a waiting table. Its own slice becomes twice the time that it had.
 //!
+//! Tables whose long runs are always due must not keep the workers to themselves, so [`Arrivals`] lets long tables take turns.
+//!
 //! Under overload all runs that follow a stream are long. Stopping one would lose its work and its worker's cache, and add to the
 //! overload, so it has [`STREAM_GRACE`].
 
 use crate::run_spec::MAX_LARGE_RUNS;
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::time::Duration;
 
@@ -82,7 +85,7 @@ impl Load {
         self.occupants.iter().any(Occupant::is_long)
     }
 
-    /// Whether long runs leave only shared workers. Tables then start in the order of their time slices.
+    /// Whether long runs leave only shared workers. The shortest tables then start first.
     #[must_use]
     pub fn is_contended(&self) -> bool {
         self.count(Occupant::is_long) >= self.workers - self.shared()
@@ -94,7 +97,7 @@ impl Load {
         let stuck = self.occupants.iter().filter(|run| !run.has_begun && run.age > BASE_SLICE).map(|run| run.slice);
         let slice = stuck.chain(waiting).min()?;
         let mut executing: Vec<_> = self.occupants.iter().enumerate().filter(|(_, run)| run.has_begun).collect();
-        executing.sort_by_key(|(_, run)| std::cmp::Reverse(run.age));
+        executing.sort_by_key(|(_, run)| Reverse(run.age));
         let (kept, shared) = executing.split_at_checked(self.workers - self.shared())?;
         // While the other workers keep becoming free, waiting wastes less.
         if kept.iter().any(|(_, run)| run.age <= 2 * slice) {
@@ -119,6 +122,10 @@ pub struct Arrivals {
     /// Monotonic: since when each table has waited.
     since: HashMap<String, Duration>,
     serves_oldest: bool,
+    /// The tables whose last run was long, each with its length and that of the run before. The latter is zero unless it was long too.
+    long_runs: HashMap<String, [Duration; 2]>,
+    /// Whether a long run has finished since the last start. Its worker then goes to the next table in turn, however long that is.
+    owes_turn: bool,
 }
 
 impl Arrivals {
@@ -129,23 +136,44 @@ impl Arrivals {
         }
     }
 
-    /// A key that sorts the newest arrival first; `None` while the oldest are served.
+    /// Notes a run that was not stopped.
+    pub fn finished(&mut self, table: &str, took: Duration) {
+        let before = self.long_runs.remove(table).map_or(Duration::ZERO, |[last, _]| last);
+        if took > BASE_SLICE {
+            self.long_runs.insert(table.to_owned(), [took, before]);
+            self.owes_turn = true;
+        }
+    }
+
+    /// How long the next run of a table with this time slice will take at least. One long run says little: it may be a first build.
     #[must_use]
-    pub fn rank(&self, table: &str, load: &Load) -> Option<std::cmp::Reverse<Duration>> {
-        self.since.get(table).copied().filter(|_| !self.serves_oldest && load.has_long_runs()).map(std::cmp::Reverse)
+    pub fn expected(&self, table: &str, slice: Duration) -> Duration {
+        self.long_runs.get(table).map_or(slice, |[last, before]| slice.max(*last.min(before)))
+    }
+
+    /// A key that sorts the waiting tables. Among equal keys, the table whose last run ended first should go first.
+    #[must_use]
+    pub fn rank(&self, table: &str, slice: Duration, load: &Load) -> (Option<Duration>, Option<Reverse<Duration>>) {
+        if self.owes_turn && load.obstacle(slice).is_none() {
+            return (None, None);
+        }
+        let arrived = self.since.get(table).copied().filter(|_| !self.serves_oldest && load.has_long_runs());
+        (load.is_contended().then(|| self.expected(table, slice)), arrived.map(Reverse))
     }
 
     /// Removes the tables that have started, and turns to the other end.
     pub fn served(&mut self, started: &[String], load: &Load) {
+        self.owes_turn &= started.is_empty();
         for table in started {
             self.since.remove(table);
         }
         self.serves_oldest = load.has_long_runs() && self.serves_oldest == started.is_empty();
     }
 
-    /// Forgets the tables that wait no longer.
-    pub fn retain(&mut self, waits: impl Fn(&str) -> bool) {
+    /// Forgets the tables that wait no longer, and the runs of those that no longer exist.
+    pub fn retain(&mut self, waits: impl Fn(&str) -> bool, exists: impl Fn(&str) -> bool) {
         self.since.retain(|table, _| waits(table));
+        self.long_runs.retain(|table, _| exists(table));
     }
 }
 
@@ -156,28 +184,37 @@ mod tests {
     const STEP: Duration = Duration::from_millis(100);
     const NEW: Occupant = Occupant { age: Duration::ZERO, has_begun: true, slice: BASE_SLICE, is_large: false, follows_stream: false };
 
-    /// Runs tables that are all due at once, and returns when each is done. A table is its start time and the length of its run, in s.
-    fn finished(workers: usize, tables: &[(u64, u64)]) -> Vec<Option<Duration>> {
-        let mut load = Load { workers, short_runs: 4, occupants: Vec::new() };
-        let (mut running, mut slices, mut done) = (Vec::<usize>::new(), vec![BASE_SLICE; tables.len()], vec![None; tables.len()]);
+    /// Runs tables as the scheduler does, and returns when their runs were done. A table is its start time and the length of its runs,
+    /// in s. With `repeats`, it is due again at once.
+    fn simulate(workers: usize, tables: &[(u64, u64)], repeats: bool) -> Vec<Vec<Duration>> {
+        let (mut load, mut arrivals) = (Load { workers, short_runs: 4, occupants: Vec::new() }, Arrivals::default());
+        let (mut running, mut slices) = (Vec::<usize>::new(), vec![BASE_SLICE; tables.len()]);
+        let mut done = vec![Vec::new(); tables.len()];
+        let names: Vec<_> = (0..tables.len()).map(|table| table.to_string()).collect();
         for now in (0..20_000).map(|step| STEP * step) {
             load.occupants.iter_mut().for_each(|run| run.age += STEP);
             while let Some(at) = (0..running.len()).find(|at| load.occupants[*at].age >= Duration::from_secs(tables[running[*at]].1)) {
-                load.occupants.remove(at);
-                done[running.remove(at)] = Some(now);
+                let table = running.remove(at);
+                arrivals.finished(&names[table], load.occupants.remove(at).age);
+                slices[table] = BASE_SLICE;
+                done[table].push(now);
             }
-            let waits = |table: &usize| done[*table].is_none() && !running.contains(table) && now.as_secs() >= tables[*table].0;
-            let Some(next) = (0..tables.len()).filter(waits).min_by_key(|table| load.is_contended().then_some(slices[*table])) else {
-                continue;
-            };
+            let waits =
+                |table: &usize| (repeats || done[*table].is_empty()) && !running.contains(table) && now.as_secs() >= tables[*table].0;
+            let waiting: Vec<_> = (0..tables.len()).filter(waits).collect();
+            waiting.iter().for_each(|table| arrivals.add(&names[*table], now));
+            let place = |table: &usize| (arrivals.rank(&names[*table], slices[*table], &load), done[*table].last());
+            let Some(next) = waiting.into_iter().min_by_key(place) else { continue };
             match load.obstacle(slices[next]) {
                 None => {
                     load.occupants.push(Occupant { slice: slices[next], ..NEW });
                     running.push(next);
+                    arrivals.served(&names[next..=next], &load);
                 }
                 Some(Obstacle::Workers) => {
-                    if let Some(at) = load.victim(Some(slices[next])) {
-                        slices[running.remove(at)] = 2 * load.occupants.remove(at).age;
+                    if let Some(at) = load.victim(Some(arrivals.expected(&names[next], slices[next]))) {
+                        let stopped = load.occupants.remove(at);
+                        slices[running.remove(at)] = stopped.slice.max(2 * stopped.age);
                     }
                 }
                 Some(Obstacle::Cores) => {}
@@ -185,6 +222,27 @@ mod tests {
             assert!(running.len() <= workers);
         }
         done
+    }
+
+    /// When the one run of each table is done.
+    fn finished(workers: usize, tables: &[(u64, u64)]) -> Vec<Option<Duration>> {
+        simulate(workers, tables, false).iter().map(|runs| runs.first().copied()).collect()
+    }
+
+    #[test]
+    fn no_table_starves_when_all_are_always_due() {
+        let mut seed = 1_u64;
+        let mut below = |limit: u64| {
+            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            (seed >> 33) % limit
+        };
+        for workers in [2, 3, 4, 8].repeat(4) {
+            let (count, longest) = (3 + below(10), 3 + below(20));
+            let tables: Vec<_> = (0..count).map(|_| (below(20), 1 + below(longest))).collect();
+            let runs = simulate(workers, &tables, true);
+            let late_runs: Vec<_> = runs.iter().map(|ends| ends.iter().filter(|at| at.as_secs() > 1000).count()).collect();
+            assert!(!late_runs.contains(&0), "{workers} workers ran {tables:?} this often: {late_runs:?}");
+        }
     }
 
     #[test]
@@ -203,7 +261,7 @@ mod tests {
         let mut waiting = vec!["a", "b", "c", "d"];
         (0..).zip(&waiting).for_each(|(at, table)| arrivals.add(table, STEP * at));
         for expected in ["d", "a", "c", "b"] {
-            assert_eq!(waiting.iter().min_by_key(|table| arrivals.rank(table, &load)), Some(&expected));
+            assert_eq!(waiting.iter().min_by_key(|table| arrivals.rank(table, BASE_SLICE, &load)), Some(&expected));
             waiting.retain(|table| *table != expected);
             arrivals.served(&[expected.to_owned()], &load);
         }

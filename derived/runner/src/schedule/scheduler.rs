@@ -51,8 +51,8 @@ const FULL_DECISION_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay after an outdated run, so that two gateways do not race in lockstep.
 const OUTDATED_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// A run, its outcome, and the next time slice of its table if it was stopped for a shorter run.
-type Ended = (Box<RunSpec>, Outcome, Option<Duration>);
+/// A run, its outcome, its duration, and the next time slice of its table if it was stopped for a shorter run.
+type Ended = (Box<RunSpec>, Outcome, Duration, Option<Duration>);
 
 /// The state of the loop.
 pub struct Scheduler {
@@ -319,7 +319,7 @@ impl Scheduler {
     }
 
     fn finished(&mut self, done: Result<Ended, tokio::task::JoinError>) {
-        let (work, outcome, slice) = match done {
+        let (work, outcome, took, slice) = match done {
             Ok(done) => done,
             Err(e) => {
                 tracing::error!(error = %e, "a run panicked");
@@ -336,6 +336,7 @@ impl Scheduler {
             self.slices.insert(work.table.name.clone(), (work.fingerprint.clone(), slice));
         } else if !matches!(outcome, Outcome::Outdated(_)) {
             self.slices.remove(&work.table.name);
+            self.executor.slots.arrivals.lock().finished(&work.table.name, took);
         }
         match outcome {
             Outcome::Published(record) => {

@@ -32,7 +32,7 @@ impl Scheduler {
         // Only first builds may still start, in a batch.
         let is_full = !is_contended && load.obstacle(BASE_SLICE).is_some();
         let waiting = self.ready.iter().filter(|name| !(is_full && self.last.contains_key(*name)) && self.may_start(tick, name));
-        let rank = |name: &String| (is_contended.then(|| self.slice(name)), arrivals.rank(name, &load));
+        let rank = |name: &String| arrivals.rank(name, self.slice(name), &load);
         let place = |name: &String| (rank(name), self.last_turn(tick, name), name.clone());
         // Mostly one begins where hundreds wait, so they are not sorted.
         let mut waiting: BinaryHeap<_> = waiting.map(|name| Reverse(place(name))).collect();
@@ -48,7 +48,7 @@ impl Scheduler {
                 continue;
             }
             if obstacle.is_some() && !(may_join_batch && is_batched(&work)) {
-                without_worker = (obstacle == Some(Obstacle::Workers)).then_some(slice);
+                without_worker = (obstacle == Some(Obstacle::Workers)).then(|| arrivals.expected(&name, slice));
                 break;
             }
             self.spawn(tick, work, slice);
@@ -73,7 +73,7 @@ impl Scheduler {
         let waiting = self.ready.iter().filter(|name| self.may_start(tick, name) || self.rests(tick, name));
         let queued: HashMap<_, _> = waiting.filter_map(|name| Some((name.clone(), why(name)?))).collect();
         let before = std::mem::replace(&mut self.queued, queued);
-        self.executor.slots.arrivals.lock().retain(|name| self.ready.contains(name));
+        self.executor.slots.arrivals.lock().retain(|name| self.ready.contains(name), |name| tick.catalog.definition(name).is_some());
         self.slices.retain(|name, _| tick.catalog.definitions.contains_key(name));
         let changed = before.keys().chain(self.queued.keys()).filter(|name| before.get(*name) != self.queued.get(*name));
         changed.filter(|name| tick.catalog.definitions.contains_key(*name)).cloned().collect()
@@ -126,7 +126,7 @@ impl Scheduler {
             let started = tokio::time::Instant::now();
             let outcome = executor.run(&work, &lookback, &turn, metrics::count_retry).await;
             metrics::count_run(&outcome, started.elapsed());
-            (Box::new(work), outcome, turn.next_slice())
+            (Box::new(work), outcome, started.elapsed(), turn.next_slice())
         });
     }
 
