@@ -1,9 +1,10 @@
 //! The reverse dependencies of deployed definitions. The index follows the catalog by its differences, so a document is decoded once.
 
 use crate::artifact::Artifact;
+use crate::definition::Expired;
 use parking_lot::Mutex;
 use protocol::catalog::{Catalog, changed_keys};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::LazyLock;
 
 /// Held only for an update and a lookup.
@@ -16,6 +17,8 @@ struct Index {
     dependencies: HashMap<String, Vec<String>>,
     /// An input and its reader.
     edges: BTreeSet<(String, String)>,
+    /// The definitions with `expired: keep`.
+    totals: HashSet<String>,
 }
 
 impl Index {
@@ -24,7 +27,12 @@ impl Index {
             for input in self.dependencies.remove(reader).unwrap_or_default() {
                 self.edges.remove(&(input, reader.clone()));
             }
-            if let Some(inputs) = decoded(catalog, reader).as_ref().map(Artifact::dependencies) {
+            self.totals.remove(reader);
+            if let Some(artifact) = decoded(catalog, reader) {
+                let inputs = artifact.dependencies();
+                if artifact.expired == Some(Expired::Keep) {
+                    self.totals.insert(reader.clone());
+                }
                 self.edges.extend(inputs.iter().map(|input| (input.clone(), reader.clone())));
                 self.dependencies.insert(reader.clone(), inputs);
             }
@@ -40,10 +48,20 @@ fn decoded(catalog: &Catalog, name: &str) -> Option<Artifact> {
 /// The definitions of all environments that read a table or view, directly or through views. Each has its name in the catalog.
 #[must_use]
 pub fn readers(catalog: &Catalog, input: &str) -> Vec<(String, Artifact)> {
+    find(catalog, input, false)
+}
+
+/// The [`readers`] that are lifetime totals. The others are not decoded, so a write may call this.
+#[must_use]
+pub fn totals(catalog: &Catalog, input: &str) -> Vec<(String, Artifact)> {
+    find(catalog, input, true)
+}
+
+fn find(catalog: &Catalog, input: &str, only_totals: bool) -> Vec<(String, Artifact)> {
     let mut index = INDEX.lock();
     index.follow(catalog);
     let edges = index.edges.range((input.to_owned(), String::new())..).take_while(|(name, _)| name == input);
-    let names = Vec::from_iter(edges.map(|(_, reader)| reader.clone()));
+    let names = Vec::from_iter(edges.map(|(_, reader)| reader).filter(|reader| !only_totals || index.totals.contains(*reader)).cloned());
     drop(index);
     names.into_iter().filter_map(|name| decoded(catalog, &name).map(|reader| (name, reader))).collect()
 }

@@ -5,7 +5,7 @@
 use access_policy::Right;
 use common::Result;
 use common::schema::{Table, TableSpec};
-use derived::definition::{Expired, sql_object};
+use derived::definition::sql_object;
 use derived::deploy::plan::{Change, Plan};
 use derived::deploy::reader_index;
 use derived::{Artifact, Project, rollup};
@@ -17,7 +17,17 @@ use std::collections::BTreeSet;
 /// The definitions of all environments that read a table or view, directly or through views. Each has its name in the catalog.
 #[must_use]
 pub fn of(catalog: &Catalog, name: &str) -> Vec<(String, Artifact)> {
-    let mut readers = reader_index::readers(catalog, name);
+    of_users(name, reader_index::readers(catalog, name))
+}
+
+/// Those of them that are lifetime totals.
+#[must_use]
+pub fn totals_of(catalog: &Catalog, name: &str) -> Vec<(String, Artifact)> {
+    of_users(name, reader_index::totals(catalog, name))
+}
+
+/// Leaves out generated readers, and the table itself.
+fn of_users(name: &str, mut readers: Vec<(String, Artifact)>) -> Vec<(String, Artifact)> {
     readers.retain(|(own, reader)| split(own).1 != name && !rollup::is_generated(&reader.file));
     readers
 }
@@ -29,7 +39,7 @@ pub fn totals_before_shortening(catalog: &Catalog, spec: &TableSpec) -> Vec<Stri
     if !catalog.table(&spec.name).is_some_and(|old| shortens(old)) {
         return Vec::new();
     }
-    of(catalog, &spec.name).into_iter().filter(|(_, reader)| reader.expired == Some(Expired::Keep)).map(|(name, _)| name).collect()
+    totals_of(catalog, &spec.name).into_iter().map(|(name, _)| name).collect()
 }
 
 /// Whether a definition reads this column of an input.

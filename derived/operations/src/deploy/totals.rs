@@ -25,7 +25,7 @@ pub fn deletion_notices(catalog: &Catalog, table: &Table, caller: &Caller, now: 
     if table.max_age().is_none() {
         return Vec::new();
     }
-    let totals = readers::of(catalog, &table.name).into_iter().filter(|(_, reader)| may_count_expired_rows(reader, catalog, now));
+    let totals = readers::totals_of(catalog, &table.name).into_iter().filter(|(_, reader)| may_count_expired_rows(reader, catalog, now));
     let notice = |(name, reader): (String, Artifact)| {
         let who = readers::describe(&name, &reader, caller);
         format!(

@@ -59,7 +59,8 @@ pub async fn range(
     let rows = JsonRows::new(app.cluster.find_writable(&name).await?);
     let ranges = ranges(&rows, &query.unwrap_or_default())?;
     let totals = totals::deletion_notices(&app.cluster.catalog(), rows.table(), &authorized::caller(&app), app.cluster.clock().now());
-    let warning = ranges.iter().find_map(|range| kept_rollups(rows.table(), range)).or_else(|| totals.into_iter().next());
+    let warnings: Vec<_> = ranges.iter().find_map(|range| kept_rollups(rows.table(), range)).into_iter().chain(totals).collect();
+    let warning = (!warnings.is_empty()).then(|| warnings.join("; "));
     let parts = app.cluster.delete(rows.table(), ranges).await?;
     Ok(axum::Json(Deleted { parts, warning }))
 }
