@@ -5,8 +5,8 @@ set -euo pipefail
 
 all_parts=(
   whole-job{,-sustained,-puts,-idle,-gateways}
-  history-cost nexmark cuts incremental-{ordinary,tpch,rewrite} events tpcds tpch-{float,decimal} copy latency rows small-reads pgbench transactions
-  cassandra weeks remote-weeks history runs spills tablet-puts growth wal wal-{object,spike} partitions backups connectors metrics
+  history-cost nexmark cuts incremental-{ordinary,tpch,rewrite} events tpcds tpch-decimal copy latency rows small-reads pgbench transactions
+  cassandra weeks remote-weeks history spills tablet-puts wal wal-{object,spike} partitions backups connectors metrics ddl
 )
 
 fail() { echo "$*" >&2 && exit 2; }
@@ -138,8 +138,7 @@ run_part() {
     rows) postgres; speed rows --rounds 5 --seconds 1.2 ;;
     weeks) postgres; speed weeks ;;
     remote-weeks) store; speed "$1" --minio "$tools/minio/bin/minio" ;;
-    tablet-puts) store; script tablet_puts --minio "$tools/minio/bin/minio" ;;
-    growth) STELE_TEST_LONG=1 measure cargo test --locked -p storage --lib -- --nocapture many_tablets strategy::growth ;;
+    tablet-puts) store; script tablet_puts --seconds 300 --minio "$tools/minio/bin/minio" ;;
     small-reads) postgres; script postgres_reads --rounds 5 --seconds 1.5 ;;
     cassandra) grep -A 1 'cassandra-all' bench/cassandra/pom.xml; measure bench/cassandra/run.sh "$stele" rounds=3 rows=500000 reads=15000 ;;
     pgbench) postgres; script pgbench ;;
@@ -148,7 +147,7 @@ run_part() {
     metrics) clients; victoria; script metrics --shuffled --scrapes 20 ;;
     incremental-tpch) clients; tpch_data 1; script incremental --parts tpch --data "$data/tpch-1" --changes ten some ;;
     incremental-rewrite) clients; script incremental --parts tpch --scale 0.2 --changes all ;;
-    incremental-ordinary) clients; script incremental --parts ordinary ;;
+    incremental-ordinary) clients; script incremental --parts ordinary --factor 1 ;;
     cuts) peers; script cuts ;;
     whole-job) peers; script whole_job --plot "$out/whole-job.svg" ;;
     whole-job-sustained) peers; script whole_job --parts sustained --no-verify ;;
@@ -161,6 +160,7 @@ run_part() {
     wal-spike) faults wal --case spike --log object --servers 1 --seconds 30 ;;
     partitions) debian_packages iproute2 nftables libfaketime; faults partitions --skew 300 ;;
     backups) script backups ;;
+    ddl) peers; script ddl ;;
     *) speed "$1" ;;
   esac
 }

@@ -13,11 +13,10 @@ import shlex
 import signal
 import sys
 from collections.abc import Callable
-from functools import partial
 from importlib.metadata import version
 from pathlib import Path
 
-from comparisons import events, growth, merge_jobs, remote_weeks, rows, warehouse, weeks
+from comparisons import events, growth, remote_weeks, rows, warehouse, weeks
 from comparisons.run import Run
 from tpch import report
 from tpch.stele import run_command
@@ -25,8 +24,7 @@ from tpch.stele import run_command
 DEFAULT_PARTS: dict[str, Callable[[Run], None]] = {
     "events": events.ordinary,
     "tpcds": warehouse.tpcds,
-    "tpch-float": partial(warehouse.tpch, as_floats=True),
-    "tpch-decimal": partial(warehouse.tpch, as_floats=False),
+    "tpch-decimal": warehouse.tpch,
     "rows": rows.single_rows,
     "latency": warehouse.latency,
 }
@@ -34,7 +32,6 @@ DEFAULT_PARTS: dict[str, Callable[[Run], None]] = {
 LARGE_PARTS: dict[str, Callable[[Run], None]] = {
     "weeks": weeks.weeks,
     "remote-weeks": remote_weeks.remote_weeks,
-    "runs": merge_jobs.runs,
     "spills": growth.spills,
     "history": growth.history,
 }
@@ -56,7 +53,6 @@ def parse_arguments() -> tuple[Run, list[str]]:
     add("--keep", action="store_true", help="leave each loaded server running for a profiler, until SIGINT or SIGTERM")
     add("--reuse", type=Path, help="keep the servers' folders here, and skip the loads that an earlier run has done")
     add("--minio", type=Path, help="for the part `remote-weeks`: the `minio` binary")
-    add("--tables", nargs="+", choices=list(merge_jobs.QUERIES), help="the derived tables of `runs` (default: all)")
     options = vars(parser.parse_args())
     if options["scale"] < 0.01 or not 0 < options["seconds"] <= 30:
         parser.error("--scale must be at least 0.01, and --seconds above 0 and at most 30")

@@ -18,6 +18,7 @@ from harness.rest import wait_for
 
 MAX_PUTS_RATIO, MAX_CPU_RATIO, MAX_FAILOVER_SECONDS = 2, 1.5, 15
 REQUESTS_PER_SECOND = 50
+PRINTED_REFUSALS = 10
 
 
 def puts(cluster: processes.Cluster) -> float:
@@ -99,6 +100,8 @@ def measure(
             f"{tablets} tablets: {rate:.1f} puts/s, failover in {seconds:.1f} s, {sum(bool(one.error) for one in sent)} requests refused",
             flush=True,
         )
+        for one in [one for one in sent if one.error][:PRINTED_REFUSALS]:
+            print(f"  request {one.number}: {one.error}", flush=True)
         load.check(sent)
     return rate, micros, seconds
 

@@ -37,8 +37,8 @@ def stele_seconds(run: Run, events: Events, folder: Path) -> dict[str, float]:
         seconds["distinct"] = stele.cpu_seconds() - before
     if counts != events.duckdb.query(DISTINCT.replace(TABLE, literal(events.file)))():
         run.fail(f"the distinct counts of {events.rows} events differ from DuckDB's")
-    builds = merge_jobs.in_one_process(replace(run, tables=["next_event", "running_total"]), events)
-    return seconds | {name: built.cost.cpu_seconds for name, built in builds.items()}
+    builds = merge_jobs.in_one_process(run, events)
+    return seconds | {name: cost.cpu_seconds for name, cost in builds.items()}
 
 
 def duckdb_seconds(events: Events, folder: Path) -> dict[str, float]:

@@ -39,7 +39,6 @@ class Run:
     keep: bool
     reuse: Path | None
     minio: Path | None
-    tables: list[str] | None
     targets: list[Target] = field(default_factory=list)
     # Wrong answers, errors, and measurements that could not be taken.
     failures: list[str] = field(default_factory=list)

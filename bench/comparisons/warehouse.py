@@ -58,13 +58,13 @@ def decimals(table: Table) -> dict[str, str]:
     return {column: kind for column, kind in table.columns.items() if kind.startswith("DECIMAL")}
 
 
-def load_stele(stele: Stele, dataset: Dataset, extension: str, as_floats: bool = False) -> Load | None:
+def load_stele(stele: Stele, dataset: Dataset, extension: str) -> Load | None:
     """Returns `None` if a reused server has the tables."""
 
     def ingest() -> None:
         for table in dataset.tables:
             types = decimals(table) if extension == "csv" else {}
-            options = [f"--type={column}={'float64' if as_floats else kind.lower()}" for column, kind in types.items()]
+            options = [f"--type={column}={kind.lower()}" for column, kind in types.items()]
             key = ",".join(PRIMARY_KEYS[dataset.name][table.name])
             stele.command("ingest", f"{dataset.name}.{table.name}", dataset.file(table, extension), "--create", "--key", key, *options)
 
@@ -74,11 +74,10 @@ def load_stele(stele: Stele, dataset: Dataset, extension: str, as_floats: bool =
     return load
 
 
-def load_duckdb(duckdb: DuckDb, dataset: Dataset, extension: str, as_floats: bool = False) -> Load:
+def load_duckdb(duckdb: DuckDb, dataset: Dataset, extension: str) -> Load:
     start, cpu = time.perf_counter(), duckdb.cpu_seconds()
     for table in dataset.tables:
-        columns = table.columns | (dict.fromkeys(decimals(table), "DOUBLE") if as_floats else {})
-        duckdb.query(f"create table {table.name} ({', '.join(f'{column} {kind}' for column, kind in columns.items())})")
+        duckdb.query(f"create table {table.name} ({', '.join(f'{column} {kind}' for column, kind in table.columns.items())})")
         duckdb.query(f"copy {table.name} from {literal(dataset.file(table, extension))} {'(header true)' if extension == 'csv' else ''}")
     return Load(time.perf_counter() - start, duckdb.cpu_seconds() - cpu)
 
@@ -120,17 +119,13 @@ def tpcds(run: Run) -> None:
         run.at_most(f"{title}: stored bytes ÷ Parquet", stele.stored_bytes() / sum(file.stat().st_size for file in files.values()), 1)
 
 
-def tpch(run: Run, as_floats: bool) -> None:
-    title = f"TPC-H SF{run.scale:g}, {'float64' if as_floats else 'decimals'}"
+def tpch(run: Run) -> None:
+    title = f"TPC-H SF{run.scale:g}"
     dataset, duckdb = dataset_of(run, "tpch", run.scale), DuckDb("tpch")
-    theirs, files = load_duckdb(duckdb, dataset, "csv", as_floats), parquet_files(dataset)
-    with run.scratch() as scratch, server.up(run, title) as stele:
-        if as_floats:
-            files = {table: scratch / file.name for table, file in files.items()}
-            for table, file in files.items():
-                duckdb.query(f"copy {table} to {literal(file)}")
+    theirs, files = load_duckdb(duckdb, dataset, "csv"), parquet_files(dataset)
+    with server.up(run, title) as stele:
         engines: dict[str, Engine] = {STELE: stele, DATAFUSION: DataFusion(dataset.name, files), DUCKDB: duckdb}
-        compare_loads(run, f"{title}, load from CSV", load_stele(stele, dataset, "csv", as_floats), theirs, 2)
+        compare_loads(run, f"{title}, load from CSV", load_stele(stele, dataset, "csv"), theirs, 2)
         timing.compare(run, title, engines, queries_of(run, dataset), {DATAFUSION: 0.7, DUCKDB: 2})
 
 

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Times two builds of Fivetran's dbt_shopify with unmodified dbt-postgres, on PostgreSQL and on Stele, and compares their rows.
-# Usage: bench/dbt.sh BINARY FOLDER. The folder keeps the downloaded project.
+# Usage: tests/dbt/shopify.sh BINARY FOLDER. The folder keeps the downloaded project.
 set -euo pipefail
 binary="$(realpath "$1")"
 folder="$(realpath --canonicalize-missing "$2")"
 project="$folder/integration_tests"
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 # shellcheck source=.ci/tools.sh
 source .ci/tools.sh
 export PYTHONPYCACHEPREFIX="$tools/dbt/pycache"
