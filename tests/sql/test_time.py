@@ -146,6 +146,27 @@ def test_lifetime_totals_start_with_a_day_that_has_begun_to_expire(sql):
     assert refreshed(sql, "tipped") == [("ann", 1005)]
 
 
+def test_rows_that_have_expired_on_arrival_are_reported(server, sql, tmp_path):
+    notices = []
+    sql.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    sql.execute(f"create table late {COLUMNS} with (time_column = at, retention = '10 days')")
+    sql.execute("insert into late values ('ann', now() - interval '9 days', 1)")
+    assert not notices
+    sql.execute("insert into late values ('ann', now() - interval '11 days', 1)")
+    with sql.cursor().copy("copy late from stdin") as copy:
+        copy.write_row(["bob", "2020-01-01", 1])
+    assert ["retention of public.late hides" in notice for notice in notices] == [True, True]
+
+    old, new = ({"who": "cy", "at": at, "cents": 1} for at in ("2020-01-01T00:00:00Z", time.strftime("%FT%TZ", time.gmtime())))
+    assert "expired" not in server.rest.post("/v1/tables/public.late/ingest", new)
+    assert server.rest.post("/v1/tables/public.late/ingest", [old, new])["expired"] == 1
+    # The larger file is a columnar load.
+    for rows in (2, 100_000):
+        (tmp_path / "late.csv").write_text("who,at,cents\n" + "".join(f"u{n},{(old, new)[n % 2]['at']},1\n" for n in range(rows)))
+        code, printed = cli(server, "ingest", "public.late", tmp_path / "late.csv")
+        assert code == 0 and f"hides the values of {rows // 2:,} row" in printed
+
+
 def test_the_clock_moves_a_view_unless_it_is_only_copied(sql):
     notices = []
     sql.add_notice_handler(lambda notice: notices.append(notice.message_primary))

@@ -239,6 +239,10 @@ fn numbering(args: &IngestArgs, spec: &TableSpec, column: Option<String>) -> Res
 /// Prints the result, and chooses the exit code.
 fn conclude(args: &IngestArgs, summary: &Summary) -> ExitCode {
     println!("{}", summary.sentence());
+    if summary.expired > 0 {
+        let rows = print::count(summary.expired, "row");
+        eprintln!("warning: the retention of {} hides the values of {rows}: check the times, or load into a longer retention", args.table);
+    }
     if summary.failed > 0 {
         if args.complete_until.is_some() {
             eprintln!("the watermark is not set, because rows failed");

@@ -59,6 +59,8 @@ pub struct Summary {
     pub failed: u64,
     /// Rows whose event time lies more than 10 minutes after now.
     pub ahead: u64,
+    /// Rows that are older than the retention.
+    pub expired: u64,
     /// Rows that have the key of an earlier row of the input, and other values.
     pub overwritten: u64,
     /// Bytes of rows sent.
@@ -189,6 +191,7 @@ impl Summary {
         self.stored += answer.rows;
         self.failed += answer.failed + batch.bad.len() as u64;
         self.ahead += answer.ahead;
+        self.expired += answer.expired;
         self.bytes += batch.body.len() as u64;
         self.lines += batch.lines();
     }

@@ -4,12 +4,13 @@
 //!
 //! Uncompressed NDJSON is parsed line by line on the request's task. `format` recognises other bodies, and `convert` reads them.
 //! `batch` collects the rows of both. The rest of a large body that `convert` reads is columnar, and `converted` stores it through `load`.
-//! `packed` and `columnar` take rows that `stele ingest` has encoded.
+//! `packed` and `columnar` take rows that `stele ingest` has encoded. `event_times` counts the rows with a doubtful time.
 
 mod batch;
 mod columnar;
 mod convert;
 mod converted;
+mod event_times;
 mod format;
 pub(crate) mod load;
 pub(crate) mod packed;
@@ -25,7 +26,7 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use batch::{Batch, count_ahead};
+use batch::Batch;
 use bytes::Bytes;
 use cluster_client::rows::json::{JsonRows, WriteMode};
 use cluster_client::{Loaded, is_row_rejection};
@@ -72,6 +73,9 @@ pub struct Ingested {
     #[serde(default)]
     #[schema(required = true)]
     pub ahead: u64,
+    /// The number of rows that are older than the retention of the table, or of one of its families. Absent if there are none.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub expired: u64,
     /// The size of the request body, in bytes.
     #[serde(default)]
     #[schema(required = true)]
@@ -79,6 +83,10 @@ pub struct Ingested {
     /// Readings of the body that the client may not expect, such as a detected unit of time. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 /// The error of a line that was not stored.
@@ -376,7 +384,7 @@ impl<'a> Ingest<'a> {
         if rows.is_empty() {
             return Ok(());
         }
-        self.done.ahead += count_ahead(&rows, self.app.cluster.clock().now());
+        self.done.count_packed(self.rows.table(), &rows, self.app.cluster.clock().now());
         // Most requests are one batch, which has no other to be ordered with.
         let is_alone = self.is_read && self.writing.is_empty();
         let keys: Vec<_> = if is_alone { Vec::new() } else { (0..rows.len()).map(|at| rows.key(at)).collect() };

@@ -16,6 +16,7 @@ use crate::values::{Datum, array_bytes, keep_real_digits, rows_of};
 use bytes::Bytes;
 use common::row::{Row, RowMutation};
 use common::schema::Table;
+use common::time::Micros;
 use common::{Reason, Result};
 use datafusion::arrow::datatypes::{DataType, Fields};
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
@@ -24,6 +25,13 @@ use std::collections::{BTreeSet, HashMap};
 /// Rows before their casts. `None` stands for a default.
 type InputRows = Vec<Vec<Option<Datum>>>;
 type Input = BoxStream<'static, Result<InputRows>>;
+
+/// Set if one of the new rows has already expired.
+fn expiry_warning(table: &Table, rows: &[RowMutation], now: Micros) -> Option<String> {
+    let (keys, oldest) = (table.key_schema(), now.before(table.max_age()?));
+    let has_expired = rows.iter().any(|row| keys.event_time(&row.key).is_some_and(|time| time < oldest));
+    has_expired.then(|| format!("the retention of {} hides the values of a new row: check its time, or extend the retention", table.name))
+}
 
 /// The treatment of a key that has a row.
 enum Existing<'a> {
@@ -304,6 +312,7 @@ impl Executor<'_> {
         };
         let rows = rows.into_iter().zip(line.unwrap_or_default()..).map(encode).collect::<Result<Vec<_>>>()?;
         self.transaction.warnings.extend(target.warning.get().cloned());
+        self.transaction.warnings.extend(expiry_warning(target.table(), &rows, self.context.now));
         if rows.len() == CHUNK_ROWS {
             // Encoding is CPU work on a thread that other connections share.
             tokio::task::yield_now().await;

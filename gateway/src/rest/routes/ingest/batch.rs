@@ -2,7 +2,6 @@
 
 use cluster_client::rows::json::{JsonRows, RowEncoder};
 use common::row::packed::PackedRows;
-use common::time::Micros;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
@@ -13,8 +12,6 @@ const BATCH_ROWS: usize = 1_000;
 const BATCH_BYTES: usize = 2 << 20;
 /// A batch that is not full is written this long after its first row, if the body is slow.
 pub const LINGER: Duration = Duration::from_secs(1);
-/// Rows with an event time further in the future are counted in `ahead`. They indicate a wrong clock or time unit.
-pub const MAX_CLOCK_SKEW: Duration = Duration::from_secs(600);
 
 /// The batch that is being filled.
 pub struct Batch {
@@ -46,10 +43,4 @@ impl Batch {
         self.due = None;
         (self.encoder.take(), std::mem::take(&mut self.lines), std::mem::take(&mut self.room))
     }
-}
-
-/// The number of rows whose event time is too far after `now`.
-pub fn count_ahead(rows: &PackedRows, now: Micros) -> u64 {
-    let limit = now.after(MAX_CLOCK_SKEW);
-    rows.iter().filter(|row| row.head.timestamp.is_some_and(|time| time > limit)).count() as u64
 }

@@ -2,7 +2,7 @@
 //!
 //! It shares the route of `packed`. The response has one result for each batch, so a load reports what its batches would one by one.
 
-use super::load::{count_ahead, store};
+use super::load::store;
 use super::{Ingested, LineError, MAX_REPORTED_ERRORS};
 use crate::admission::{Admission, offload, receive, truncate_middle};
 use crate::metrics::IngestCounters;
@@ -71,11 +71,10 @@ fn read(codec: &JsonRows, pieces: Vec<Bytes>, now: Micros) -> Result<(Vec<Column
     drop(pieces);
     let batches = ColumnarRows::decode_all(&body)?;
     batches.iter().try_for_each(|rows| codec.verify_columnar(rows))?;
-    let stored = |rows: &ColumnarRows| Ingested {
-        rows: rows.rows() as u64,
-        ahead: count_ahead(codec.table(), rows, now),
-        bytes: rows.encoded().len() as u64,
-        ..Ingested::default()
+    let stored = |rows: &ColumnarRows| {
+        let mut done = Ingested { rows: rows.rows() as u64, bytes: rows.encoded().len() as u64, ..Ingested::default() };
+        done.count_columnar(codec.table(), rows, now);
+        done
     };
     let results = batches.iter().map(stored).collect();
     Ok((batches, results))

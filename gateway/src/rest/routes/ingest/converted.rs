@@ -3,7 +3,7 @@
 //! One load is stored at a time, and never beside a write batch. The later of two rows with one key therefore wins.
 
 use super::convert::{Chunk, Conversion};
-use super::load::{PendingLoad, count_ahead, store};
+use super::load::{PendingLoad, store};
 use super::{Ingest, Written};
 use crate::admission::truncate_middle;
 use crate::metrics::IngestCounters;
@@ -44,7 +44,7 @@ impl Ingest<'_> {
             match rows {
                 EncodedRows::Columnar(rows) => {
                     has_loaded = true;
-                    self.done.ahead += count_ahead(self.rows.table(), &rows, self.app.cluster.clock().now());
+                    self.done.count_columnar(self.rows.table(), &rows, self.app.cluster.clock().now());
                     if load.add(rows, lines, &self.app.admission) {
                         self.send_load(&mut load).await?;
                     }

@@ -1,6 +1,6 @@
 //! Bulk loads in the gateway: columnar batches go to the cluster, where large ones become SSTables.
 
-use super::batch::{LINGER, MAX_CLOCK_SKEW};
+use super::batch::LINGER;
 use crate::admission::Admission;
 use crate::metrics::ATTACHED_ROWS;
 use crate::rest::App;
@@ -9,7 +9,6 @@ use common::Result;
 use common::load::may_attach;
 use common::row::columnar::{ColumnarRows, LoadSize};
 use common::schema::Table;
-use common::time::Micros;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
@@ -26,12 +25,6 @@ pub(crate) async fn store(app: &App, table: &Table, batches: &[ColumnarRows], ar
     let loaded = app.cluster.load(table, batches).await?;
     ATTACHED_ROWS.inc_by(loaded.attached);
     Ok(loaded)
-}
-
-/// The number of rows whose event time is too far after `now`.
-pub(super) fn count_ahead(table: &Table, rows: &ColumnarRows, now: Micros) -> u64 {
-    let (keys, limit) = (table.key_schema(), now.after(MAX_CLOCK_SKEW));
-    if keys.has_time() { rows.keys().filter(|key| keys.event_time(key).is_some_and(|time| time > limit)).count() as u64 } else { 0 }
 }
 
 /// The load that a streaming ingest is filling.

@@ -3,7 +3,6 @@
 //! The route is private to `stele ingest`, so the OpenAPI document leaves it out. A client that gets 404, 405 or 409 from it sends the
 //! same rows as NDJSON.
 
-use super::batch::count_ahead;
 use super::{Ingested, LineError, MAX_REPORTED_ERRORS, columnar};
 use crate::admission::{offload, receive, truncate_middle};
 use crate::metrics::IngestCounters;
@@ -97,7 +96,8 @@ async fn write_packed(app: &App, name: &str, params: &Params, body: Body) -> Res
     })
     .await?;
     let _permit = app.admission.acquire(rows.weight(), arrived_at).await?;
-    let mut done = Ingested { ahead: count_ahead(&rows, app.cluster.clock().now()), bytes: bytes as u64, ..Ingested::default() };
+    let mut done = Ingested { bytes: bytes as u64, ..Ingested::default() };
+    done.count_packed(&table, &rows, app.cluster.clock().now());
     let mut failure = None;
     for (result, line) in app.cluster.write_packed(&table, &rows).await?.into_iter().zip(1_u64..) {
         match result {
