@@ -125,7 +125,7 @@ fn sstables_and_puts_stay_bounded_up_to_500_tb() {
 #[test]
 fn the_simulated_puts_of_2000_tablets_are_a_little_above_the_measured_ones() {
     // Puts per second without those of the WAL, from bench/tablet-puts.md. That run lasts five minutes, and has few compactions.
-    let (measured, simulated) = (48, one_hour(2000).puts * 2000 / 3600);
+    let (measured, simulated) = (51, one_hour(2000).puts * 2000 / 3600);
     println!("{simulated} puts/s of flushes and compactions");
     assert!((measured..=measured * 3 / 2).contains(&simulated));
 }
