@@ -141,7 +141,8 @@ impl Executor {
         // A worker's reads are not this gateway's, and its error does not say of which table they were.
         let suspect = |e: &Error| work.tables().for_each(|table| self.cluster.suspect(table, e));
         let mut handover = Handover { received: self.changes.for_run(work), is_wanted: self.has_readers(&work.table), given: None };
-        let run = self.backend.execute(work, claim.base, record, &mut handover, turn);
+        // In a debug build, each caller would have several copies of this future on its stack.
+        let run = Box::pin(self.backend.execute(work, claim.base, record, &mut handover, turn));
         let changed = self.slots.take(turn, is_batched(work), run).await.inspect_err(suspect)?;
         if let Some(wait) = publish_delay(self.cluster.clock().monotonic(), self.claims.live().len()).filter(|_| is_batched(work)) {
             tokio::time::sleep(wait).await;
