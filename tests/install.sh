@@ -48,6 +48,8 @@ prepare() {
   chown -R 0:0 "$home"
   git init --quiet --initial-branch main "$home/stele"
   git -C "$home/stele" fetch --quiet "$PWD" HEAD
+  # After the chown, the reset would write every file again, and cargo would rebuild every crate.
+  git -C "$home/stele" update-index -q --refresh
   git -C "$home/stele" reset --quiet --hard FETCH_HEAD
   git archive --prefix source/ --output "$home/stele.tar.gz" HEAD
   chown -R 1000:1000 "$home"
