@@ -33,9 +33,9 @@ class TestPersistDocsCommentOnQuotedColumn(test_persist_docs.BasePersistDocsComm
 
 CATALOG = {
     "role": "stele",
-    "id_type": "bigint",
+    "id_type": "integer",
     "text_type": "text",
-    "time_type": "timestamp with time zone",
+    "time_type": "timestamp without time zone",
     "view_type": "VIEW",
     "table_type": "BASE TABLE",
     "model_stats": expected_catalog.no_stats(),

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from dbt.tests.adapter.simple_seed import fixtures, test_seed, test_seed_type_override
+from dbt.tests.adapter.simple_seed import test_seed, test_seed_type_override
 
 pytestmark = pytest.mark.long
 
@@ -62,6 +62,4 @@ class TestSimpleSeedWithBOM(test_seed.BaseSimpleSeedWithBOM):
 
 
 class TestSimpleSeedColumnOverride(test_seed_type_override.BaseSimpleSeedColumnOverride):
-    @pytest.fixture(scope="class")
-    def models(self):
-        return {"schema.yml": fixtures.properties__schema_yml.replace("integer", "bigint").replace("without time zone", "with time zone")}
+    pass

@@ -1,8 +1,5 @@
 """The snapshot classes of dbt-tests-adapter."""
 
-from datetime import UTC, datetime
-from functools import partial
-from types import SimpleNamespace
 
 import pytest
 from dbt.tests.adapter.simple_snapshot import (
@@ -66,9 +63,7 @@ class TestSnapshotInvalidColumnNames(test_various_configs.BaseSnapshotInvalidCol
 
 
 class TestSnapshotDbtValidToCurrent(test_various_configs.BaseSnapshotDbtValidToCurrent):
-    @pytest.fixture(autouse=True)
-    def expected_times_are_in_utc(self, monkeypatch):
-        monkeypatch.setattr(test_various_configs, "datetime", SimpleNamespace(datetime=partial(datetime, tzinfo=UTC)))
+    pass
 
 
 class TestSnapshotMultiUniqueKey(test_various_configs.BaseSnapshotMultiUniqueKey):
