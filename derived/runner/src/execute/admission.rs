@@ -230,6 +230,12 @@ mod tests {
     }
 
     #[test]
+    fn the_worker_of_a_finished_long_run_does_not_always_go_to_the_shortest_tables() {
+        let runs = simulate(2, &[(2, 16), (3, 14), (10, 4)], true);
+        assert!(runs.iter().all(|ends| ends.len() > 10), "{:?}", runs.iter().map(Vec::len).collect::<Vec<_>>());
+    }
+
+    #[test]
     fn no_table_starves_when_all_are_always_due() {
         let mut seed = 1_u64;
         let mut below = |limit: u64| {
