@@ -124,6 +124,16 @@ def test_a_delete_and_a_drop_warn_of_the_totals_of_expired_rows(server, sql):
     assert notices_of("drop materialized view due_totals purge") == []
 
 
+def test_a_range_delete_warns_of_all_totals_of_expired_rows(server, sql):
+    sql.execute(f"create table tolls {COLUMNS} with (time_column = at)")
+    sql.execute("insert into tolls values ('ann', now() - interval '20 days', 1000)")
+    for name, total in ("toll_sums", "sum(cents)"), ("toll_counts", "count(*)"):
+        sql.execute(f"create materialized view {name} with (expired = keep) as select who, {total} as total from tolls group by 1")
+    sql.execute("alter table tolls set (retention = '10 days')")
+    warning = server.rest.call("DELETE", "/v1/tables/public.tolls/rows?who=ann")["warning"]
+    assert sorted(re.findall(r"public\.(\w+) keeps", warning)) == ["toll_counts", "toll_sums"]
+
+
 def test_redefined_lifetime_totals_go_on_with_deltas(sql):
     sql.execute(f"create table fees {COLUMNS} with (time_column = at)")
     sql.execute("insert into fees values ('ann', now() - interval '20 days', 1000), ('ann', now(), 5)")
@@ -160,6 +170,13 @@ def test_rows_that_have_expired_on_arrival_are_reported(server, sql, tmp_path):
     old, new = ({"who": "cy", "at": at, "cents": 1} for at in ("2020-01-01T00:00:00Z", time.strftime("%FT%TZ", time.gmtime())))
     assert "expired" not in server.rest.post("/v1/tables/public.late/ingest", new)
     assert server.rest.post("/v1/tables/public.late/ingest", [old, new])["expired"] == 1
+    rows = "/v1/tables/public.late/rows"
+    key = {"who": "cy", "at": old["at"]}
+    assert "expired" not in server.rest.post(rows, {"rows": [{"set": new}, {"key": key, "delete": "row"}]})
+    assert server.rest.post(rows, {"rows": [{"set": new}, {"set": old}]})["expired"] == 1
+    check = {"key": key, "then": {"set": {"cents": 2}}, "else": {"delete": "row"}}
+    assert "expired" not in server.rest.post("/v1/tables/public.late/row/check", {**check, "exists": True})
+    assert server.rest.post("/v1/tables/public.late/row/check", {**check, "exists": False})["expired"]
     # The larger file is a columnar load.
     for rows in (2, 100_000):
         (tmp_path / "late.csv").write_text("who,at,cents\n" + "".join(f"u{n},{(old, new)[n % 2]['at']},1\n" for n in range(rows)))

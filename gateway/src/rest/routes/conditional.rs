@@ -1,5 +1,6 @@
 //! Atomic single-row writes: check-and-mutate and read-modify-write.
 
+use super::mutate::sets_expired_values;
 use crate::gate;
 use crate::rest::App;
 use crate::rest::authorized;
@@ -29,6 +30,9 @@ pub struct Checked {
     /// The server's time of the write. Cells get this timestamp, unless the key has an event time or the column had a later cell.
     #[serde(skip_serializing_if = "Option::is_none")]
     timestamp: Option<String>,
+    /// True if the retention already hides a value that was written. Otherwise absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expired: Option<bool>,
 }
 
 /// The result of a read-modify-write.
@@ -72,9 +76,11 @@ pub async fn check(
     Json(body): Json<Check>,
 ) -> Result<axum::Json<Checked>, ApiError> {
     let table = find(&app, &name).await?;
-    let wanted = Conditional::Check(JsonRows::new(table.clone()).check_and_mutate(body)?);
-    let done = app.cluster.write_conditionally(&table, &wanted).await?;
-    Ok(axum::Json(Checked { matched: done.matched, seq: done.seq, timestamp: done.seq.map(|_| time(&done)) }))
+    let (wanted, now) = (JsonRows::new(table.clone()).check_and_mutate(body)?, app.cluster.clock().now());
+    let [then, otherwise] = [&wanted.then, &wanted.otherwise].map(|mutations| sets_expired_values(&table, mutations, now));
+    let done = app.cluster.write_conditionally(&table, &Conditional::Check(wanted)).await?;
+    let expired = (if done.matched { then } else { otherwise }).then_some(true);
+    Ok(axum::Json(Checked { matched: done.matched, seq: done.seq, timestamp: done.seq.map(|_| time(&done)), expired }))
 }
 
 /// Increment numbers or append to strings (read-modify-write).

@@ -12,10 +12,13 @@ use bytes::Bytes;
 use cluster_client::rows::bounded::list;
 use cluster_client::rows::json::{Change, JsonRows, WriteMode};
 use common::limits::MAX_MUTATIONS_PER_REQUEST;
-use common::row::{Committed, RowMutation};
+use common::row::{Committed, Mutation, RowMutation};
+use common::schema::Table;
+use common::time::Micros;
 use common::{Error, ErrorKind, Result};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use std::time::Duration;
 use utoipa::ToSchema;
 
 /// A batch of row mutations.
@@ -37,6 +40,9 @@ pub struct Changed {
     results: Vec<RowOutcome>,
     /// The number of rows that were rejected, or whose outcome is unknown.
     failed: usize,
+    /// The number of written rows with a value that the retention already hides. Absent if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expired: Option<usize>,
 }
 
 /// The result for one row.
@@ -97,12 +103,24 @@ pub async fn write_rows(app: &App, name: &str, mode: WriteMode, body: Body) -> R
         }
     };
     let rows = offload(bytes, convert).await?;
+    let now = app.cluster.clock().now();
+    let is_late = |at: &usize| rows[*at].as_ref().is_ok_and(|row| sets_expired_values(&table, &row.mutations, now));
+    let late: Vec<_> = (0..rows.len()).filter(is_late).collect();
     let results = write_each(&app.cluster, &table, rows).await?;
     check_any_known(&results)?;
+    let expired = Some(late.into_iter().filter(|at| results[*at].is_ok()).count()).filter(|count| *count > 0);
     let results: Vec<_> = results.into_iter().enumerate().map(|(index, result)| RowOutcome::of(index, result)).collect();
     let failed = results.iter().filter(|r| !r.ok).count();
     let status = if failed == 0 { StatusCode::OK } else { StatusCode::MULTI_STATUS };
-    Ok((status, axum::Json(Changed { results, failed })).into_response())
+    Ok((status, axum::Json(Changed { results, failed, expired })).into_response())
+}
+
+/// Whether one of `mutations` writes a value that the retention of its family already hides.
+pub(super) fn sets_expired_values(table: &Table, mutations: &[Mutation], now: Micros) -> bool {
+    mutations.iter().any(|mutation| {
+        let Mutation::Set { family, timestamp: Some(time), .. } = mutation else { return false };
+        table.family_by_id(*family).and_then(|family| family.gc.max_age()).is_some_and(|age| *time < now.before(Duration::from_secs(age)))
+    })
 }
 
 fn is_unknown(error: &Error) -> bool {
