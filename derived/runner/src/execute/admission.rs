@@ -180,6 +180,8 @@ impl Arrivals {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rand::rngs::StdRng;
+    use rand::{Rng, SeedableRng};
 
     const STEP: Duration = Duration::from_millis(100);
     const NEW: Occupant = Occupant { age: Duration::ZERO, has_begun: true, slice: BASE_SLICE, is_large: false, follows_stream: false };
@@ -237,11 +239,8 @@ mod tests {
 
     #[test]
     fn no_table_starves_when_all_are_always_due() {
-        let mut seed = 1_u64;
-        let mut below = |limit: u64| {
-            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            (seed >> 33) % limit
-        };
+        let mut random = StdRng::seed_from_u64(1);
+        let mut below = |limit: u64| random.random_range(0..limit);
         for workers in [2, 3, 4, 8].repeat(4) {
             let (count, longest) = (3 + below(10), 3 + below(20));
             let tables: Vec<_> = (0..count).map(|_| (below(20), 1 + below(longest))).collect();
