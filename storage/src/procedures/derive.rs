@@ -10,6 +10,7 @@ use common::time::Micros;
 use common::version::VersionMap;
 use common::{Error, Result};
 use futures::future::join_all;
+use std::collections::BTreeMap;
 use std::fmt;
 
 /// What a clone is made of.
@@ -133,7 +134,7 @@ impl Procedures {
     ///
     /// # Errors
     /// As for [`Self::split_tablet`]; also `FailedPrecondition` if the two are not neighbours of one table, if derived
-    /// tablets have applied different versions, or if both name parts of one SSTable with a gap between them.
+    /// tablets have applied different versions, or if both name parts of one SSTable with a gap between them or with different seqs.
     pub async fn merge_tablets(&self, parents: [(TabletId, Epoch); 2], into: &NewTablet) -> Result<()> {
         let mut found = Vec::new();
         for (parent, epoch) in parents {
@@ -220,6 +221,7 @@ fn joined(left: &Manifest, right: &Manifest, into: &NewTablet) -> Result<Manifes
         let text = format!("tablets {} and {} have applied versions {} and {}", left.tablet, right.tablet, left.applied, right.applied);
         return Err(Error::refused(format!("{text}: apply what is missing first")));
     }
+    check_shared_seqs(left, right)?;
     let points = |m: &Manifest| SnapshotList::new(m.points.clone(), m.floor);
     let readable = points(left).meet(&points(right));
     let has_change_log = left.change_log.is_some() || right.change_log.is_some();
@@ -237,6 +239,19 @@ fn joined(left: &Manifest, right: &Manifest, into: &NewTablet) -> Result<Manifes
         requests_from: [left.remembering(), right.remembering()].concat(),
         ..child(left, into)
     })
+}
+
+/// A tablet has one entry for an SSTable, and so one seq for it. But the parts of a split each give a staged one a seq of their own,
+/// when they apply its transaction.
+fn check_shared_seqs(left: &Manifest, right: &Manifest) -> Result<()> {
+    let seqs = |of: &Manifest| -> BTreeMap<SstableName, Option<Seq>> {
+        of.sstables.iter().chain(of.staged.iter().flat_map(|run| &run.sstables)).map(|s| (s.name, s.given)).collect()
+    };
+    let (lower, upper) = (seqs(left), seqs(right));
+    match lower.iter().find(|(name, seq)| upper.get(name).is_some_and(|other| other != *seq)) {
+        Some((name, _)) => Err(Error::refused(format!("the tablets give SSTable {name:?} different seqs: compact both of them first"))),
+        None => Ok(()),
+    }
 }
 
 /// What runs have staged in a part of a tablet.

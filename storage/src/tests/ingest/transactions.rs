@@ -64,6 +64,7 @@ impl Cluster {
         }
         let (table, epoch, procedures) = (self.world.table().id, Epoch(self.world.epoch().0 + 1), self.engine.procedures());
         let new = |offset, range| NewTablet { tablet: TabletId(epoch.0 * 10 + offset), table, range };
+        let same = || self.tablets.iter().map(|tablet| NewTablet { tablet: tablet.id(), table, range: tablet.range().clone() }).collect();
         let next = match (fault, &self.tablets[..]) {
             (Fault::Flush | Fault::Compact | Fault::Copy, _) => return,
             (Fault::Reshape, [whole]) => {
@@ -72,10 +73,17 @@ impl Cluster {
                 parts.into()
             }
             (Fault::Reshape, [left, right]) => {
-                procedures.merge_tablets([(left.id(), epoch), (right.id(), epoch)], &new(0, KeyRange::ALL)).await.unwrap();
-                vec![new(0, KeyRange::ALL)]
+                match procedures.merge_tablets([(left.id(), epoch), (right.id(), epoch)], &new(0, KeyRange::ALL)).await {
+                    Ok(()) => vec![new(0, KeyRange::ALL)],
+                    Err(e) => {
+                        assert!(e.message.contains("different seqs"), "{e}");
+                        // The refused merge has used up an epoch.
+                        drop(self.world.engine().await);
+                        same()
+                    }
+                }
             }
-            (_, same) => same.iter().map(|tablet| NewTablet { tablet: tablet.id(), table, range: tablet.range().clone() }).collect(),
+            _ => same(),
         };
         (self.engine, self.tablets) = (self.world.engine().await, Vec::new());
         for NewTablet { tablet, range, .. } in next {
@@ -170,6 +178,31 @@ proptest! {
     #[test]
     fn tablets_show_exactly_the_committed_transactions_whatever_comes_between(steps in prop::collection::vec(step(), 1..30)) {
         tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(follow(steps));
+    }
+}
+
+/// A split shares the SSTable of the second step. It has seq 2 in the lower tablet, and seq 1 in the upper one.
+async fn split_within_a_transaction() -> Cluster {
+    let mut cluster = Cluster::new().await;
+    send(&cluster.tablets[0], request(1, Action::Stage(0), "c", None)).await;
+    send(&cluster.tablets[0], request(1, Action::Stage(1), "ce", Some(1))).await;
+    cluster.suffer(Fault::Reshape).await;
+    send(&cluster.tablets[1], request(1, Action::Stage(2), "e", None)).await;
+    cluster
+}
+
+#[tokio::test]
+async fn a_merge_does_not_reorder_the_steps_of_a_transaction() {
+    // After a flush, both tablets apply the transaction before the merge. Otherwise only the lower one does.
+    for fault in [Fault::Flush, Fault::Reshape] {
+        let (mut cluster, rows) = (split_within_a_transaction().await, BTreeMap::from([('c', 1)]));
+        cluster.finish(request(1, Action::Apply, "", None), fault).await;
+        assert_eq!(cluster.tablets.len(), 2, "{fault:?}");
+        for (fault, tablets) in [(Fault::Reshape, 2), (Fault::Compact, 2), (Fault::Reshape, 1)] {
+            cluster.suffer(fault).await;
+            cluster.check(&rows, (2, &rows)).await;
+            assert_eq!(cluster.tablets.len(), tablets, "{fault:?}");
+        }
     }
 }
 
