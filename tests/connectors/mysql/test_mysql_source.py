@@ -117,11 +117,12 @@ def test_swapped_names_in_the_old_order_pause_the_source(stele, db):
 def test_tls_verifies_the_server_and_presents_a_certificate(stele, db, binary, tmp_path):
     for folder in ["own", "other"]:
         subprocess.run([binary, "certs", "create", "--dir", tmp_path / folder], check=True, capture_output=True)
-    user = f"{db.name}@'127.0.0.1'"
-    db.sql(f"create table t (id int primary key); create user {user} require x509; grant all on *.* to {user}")
     db.server.kill()
     db.server.settings += [f"ssl-ca={tmp_path}/own/ca.crt", f"ssl-cert={tmp_path}/own/server.crt", f"ssl-key={tmp_path}/own/server.key"]
     db.server.start()
+    # MySQL 8.4 may not start after a kill that closely follows a GRANT: recovery keeps the privilege tables locked.
+    user = f"{db.name}@'127.0.0.1'"
+    db.sql(f"create table t (id int primary key); create user {user} require x509; grant all on *.* to {user}")
 
     def connect(**files):
         tls = {name: secret(stele, path.replace("/", "_"), (tmp_path / path).read_text()) for name, path in files.items()}
