@@ -261,7 +261,9 @@ def test_replicas_forget_the_writes_of_an_abandoned_wal(binary: str, tmp_path: P
         wait_for("the server to be dead", lambda: rest.tablets(table)[0]["waits_for_server"])
         cluster.cli("admin", "abandon-wal", str(server), "--yes")
         rest.wait_for_tablets()
-        assert request(rest, "GET", f"{path}/rows", staleness="1h", token=token).body["rows"] == replica_rows(rest, table) == []
+        with pytest.raises(RestError, match="410.*a WAL was given up"):
+            request(rest, "GET", f"{path}/rows", staleness="1h", token=token)
+        assert replica_rows(rest, table) == []
 
 
 @pytest.mark.long
