@@ -130,6 +130,11 @@ class CassandraServer(Daemon):
             return self.cql(f'select * from "{to}"')
         except InvalidRequest:
             return []
+        except NoHostAvailable as error:
+            # Cassandra lists a new table in its schema before it can read it.
+            if "Unknown CF" in str(error):
+                return []
+            raise
 
 
 def started(folder: Path, certificates: Path | None = None) -> CassandraServer:
