@@ -98,7 +98,7 @@ def test_avro_types_are_discovered_and_exact(stele, kafka, registry):
 def test_each_message_is_read_with_its_own_schema(stele, kafka, registry):
     topic, renamed = kafka.create_topic(), record(email="string", w="long", id="long", v="long")
     renamed["fields"][0]["aliases"] = ["mail"]
-    versions = [record(id="long", v="int", mail="string"), record(v="long", extra="string", id="long", w="long"), renamed]
+    versions = [record(id="long", v="int", mail="string"), record(v="long", extra="string", id="long", mail="string", w="long"), renamed]
     row = {"extra": "x", "mail": "PRIVATE", "email": "PRIVATE"}
     topic.send(*[(None, avro(registry, topic, versions[n % 3], row | {"id": n, "v": 10 * n, "w": -n})) for n in range(6)])
     table = BY_VALUE | {"columns": {"v": "int64", "w": "int64"}, "exclude": ["mail"]}
