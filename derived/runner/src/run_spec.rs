@@ -97,7 +97,7 @@ pub struct RunSpec {
 pub struct DeltaWindows {
     /// All are clean at the cursors, and have valid state.
     pub windows: RangeSet,
-    /// Their [lookback](crate::plan::lookback) range.
+    /// Their `lookback` range.
     pub lookback: RangeSet,
     /// The rows that recomputing them reads, if they are like the windows of the table's last such run.
     pub rebuild_rows: Option<u64>,
