@@ -41,7 +41,8 @@ conda_packages() {
   local prefix="$tools/$1"
   shift
   if [ "$(cat "$prefix/packages" 2>/dev/null)" != "$*" ]; then
-    micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "$@" >/dev/null || return
+    # With --quiet, micromamba would hide its errors too.
+    micromamba create --yes --prefix "$prefix" --channel conda-forge "$@" >/dev/null || return
     echo "$*" >"$prefix/packages"
   fi
   PATH="$prefix/bin:$PATH"

@@ -60,7 +60,7 @@ install_tools() {
   conda_packages compose docker-compose
   # tests/support/minio.rs shares this folder and its marker.
   if [ ! -f "$minio_dir/complete" ]; then
-    micromamba create --quiet --yes --channel conda-forge --prefix "$minio_dir/env" "minio-server=$minio_version"
+    micromamba create --yes --channel conda-forge --prefix "$minio_dir/env" "minio-server=$minio_version" >/dev/null
     touch "$minio_dir/complete"
   fi
 }
