@@ -11,15 +11,17 @@ use simulation::{Outcome, run, scenarios};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
-use std::sync::mpsc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 /// Set in the process that runs: the seed of the C library's randomness.
 const RANDOM: &str = "STELE_SIM_RANDOM";
 /// The run's thread: unoptimised futures are deep.
 const STACK_BYTES: usize = 64 << 20;
-/// In real time, far more than a run takes: then virtual time stands still, because something goes round in circles.
-const LONGEST: Duration = Duration::from_secs(300);
+/// A run fails if virtual time does not advance in this much real time, as in an endless loop or a deadlock.
+const LONGEST_TICK: Duration = Duration::from_secs(120);
+static TICKS: AtomicU64 = AtomicU64::new(0);
 
 struct Args {
     seed: u64,
@@ -81,12 +83,43 @@ fn run_on_a_thread(args: Args) -> Result<Outcome> {
     let body = move || {
         let plan = Plan { forgetful, ..plan };
         // Nobody waits any more only if this has taken too long.
-        let _ = tell.send(run(seed, plan, trace.as_deref()));
+        let _ = tell.send(run(seed, plan, trace.as_deref(), &TICKS));
     };
     std::thread::Builder::new().stack_size(STACK_BYTES).spawn(body)?;
-    match ended.recv_timeout(LONGEST) {
+    match receive_while_advancing(&ended, LONGEST_TICK, || TICKS.load(Ordering::Relaxed)) {
         Ok(outcome) => outcome,
-        Err(mpsc::RecvTimeoutError::Timeout) => bail!("seed {seed}: time has stood still for {LONGEST:?}"),
-        Err(mpsc::RecvTimeoutError::Disconnected) => bail!("seed {seed}: the run has panicked"),
+        Err(RecvTimeoutError::Timeout) => bail!("seed {seed}: virtual time has stood still for {LONGEST_TICK:?}"),
+        Err(RecvTimeoutError::Disconnected) => bail!("seed {seed}: the run has panicked"),
+    }
+}
+
+/// Times out only if `ticks` stays the same for `timeout`, so that the verdict of a seed does not depend on the machine's load.
+fn receive_while_advancing<T>(ended: &Receiver<T>, timeout: Duration, mut ticks: impl FnMut() -> u64) -> Result<T, RecvTimeoutError> {
+    loop {
+        let before = ticks();
+        match ended.recv_timeout(timeout) {
+            Err(RecvTimeoutError::Timeout) if ticks() != before => {}
+            result => return result,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_run_is_awaited_and_a_stuck_one_is_not() {
+        let (tell, ended) = mpsc::channel();
+        let mut count = 0;
+        let slow = || {
+            count += 1;
+            if count == 10 {
+                tell.send("ended").unwrap();
+            }
+            count
+        };
+        assert_eq!(receive_while_advancing(&ended, Duration::ZERO, slow), Ok("ended"));
+        assert_eq!(receive_while_advancing(&ended, Duration::ZERO, || 7), Err(RecvTimeoutError::Timeout));
     }
 }

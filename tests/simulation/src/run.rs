@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 use turmoil::Sim;
 
@@ -59,11 +59,11 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// The run of this plan; `seed` draws what it leaves open. `trace` names a file for its events.
+/// The run of this plan; `seed` draws what it leaves open. `trace` names a file for its events. `ticks` counts the steps of virtual time.
 ///
 /// # Errors
 /// What keeps it from beginning.
-pub fn run(seed: u64, plan: Plan, trace: Option<&Path>) -> Result<Outcome> {
+pub fn run(seed: u64, plan: Plan, trace: Option<&Path>, ticks: &AtomicU64) -> Result<Outcome> {
     log();
     let panics = note_panics();
     let trace = Trace::new(trace).context("cannot make the file for the trace")?;
@@ -80,6 +80,7 @@ pub fn run(seed: u64, plan: Plan, trace: Option<&Path>) -> Result<Outcome> {
     populate(&mut sim, &world, seed);
     let mut driver = Driver { world: world.clone(), began: None, settled: None, active: Vec::new(), next: 0, down: BTreeMap::new() };
     let stuck = loop {
+        ticks.fetch_add(1, Ordering::Relaxed);
         match sim.step() {
             Ok(true) => break None,
             Ok(false) => {}
