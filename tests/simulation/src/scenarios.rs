@@ -11,7 +11,7 @@ use std::time::Duration;
 type Scenario = fn(&mut Plan, u64, &mut StdRng);
 
 /// All scenarios, by name.
-pub const SCENARIOS: [(&str, Scenario); 16] = [
+pub const SCENARIOS: [(&str, Scenario); 17] = [
     ("replicated", wal_scenarios::replicated),
     ("damaged-replica", wal_scenarios::damaged_replica),
     ("lagging-replica", wal_scenarios::lagging_replica),
@@ -25,6 +25,7 @@ pub const SCENARIOS: [(&str, Scenario); 16] = [
     ("no-masters-moving", no_masters_moving),
     ("zombie", zombie),
     ("restore", restore),
+    ("replicated-restore", replicated_restore),
     ("endless-lease", endless_lease),
     ("commits", commits),
     ("torn-commits", torn_commits),
@@ -37,6 +38,8 @@ const CUT_AT: Duration = Duration::from_secs(2);
 const RECOVERY: Duration = Duration::from_secs(15);
 /// The time in which clients must then succeed.
 const PROOF: Duration = Duration::from_secs(4);
+/// How long a seal that relies on restarted servers waits for the remaining replica of a WAL.
+const CROSS_CHECK: Duration = Duration::from_secs(8);
 const FREQUENT: Option<Duration> = Some(Duration::from_millis(300));
 
 /// The plan of a scenario for a seed. `None` for an unknown name.
@@ -171,7 +174,11 @@ fn no_masters_moving(plan: &mut Plan, seed: u64, _: &mut StdRng) {
 
 /// A server and a gateway go on without the masters, while the rest of the cluster takes that server's tablets over.
 fn zombie(plan: &mut Plan, seed: u64, random: &mut StdRng) {
-    (plan.clients, plan.time) = (1, CUT_AT + 3 * PROOF);
+    zombie_until(CUT_AT + 3 * PROOF, plan, seed, random);
+}
+
+fn zombie_until(end: Duration, plan: &mut Plan, seed: u64, random: &mut StdRng) {
+    (plan.clients, plan.time) = (1, end);
     plan.procedure_every = FREQUENT.filter(|_| random.random_bool(0.6));
     plan.reader = seed.is_multiple_of(2).then(|| host("gateway", 1));
     plan.cut_from_masters(&host("server", 1));
@@ -181,8 +188,18 @@ fn zombie(plan: &mut Plan, seed: u64, random: &mut StdRng) {
 
 /// As [`zombie`], and a restored master takes the tablets over.
 fn restore(plan: &mut Plan, seed: u64, random: &mut StdRng) {
+    restore_until(CUT_AT + 3 * PROOF, plan, seed, random);
+}
+
+/// The restore restarts the other two replicas of the zombie's WAL, so the seal first waits for the zombie.
+fn replicated_restore(plan: &mut Plan, seed: u64, random: &mut StdRng) {
+    plan.replicated = true;
+    restore_until(CUT_AT + 3 * PROOF + CROSS_CHECK, plan, seed, random);
+}
+
+fn restore_until(end: Duration, plan: &mut Plan, seed: u64, random: &mut StdRng) {
     plan.masters = 1;
-    zombie(plan, seed, random);
+    zombie_until(end, plan, seed, random);
     plan.faults.push(Fault { at: CUT_AT, until: CUT_AT + PROOF, victim: Victim::Host(host("master", 1)), kind: Kind::LostDisk });
 }
 

@@ -146,7 +146,7 @@ fn a_replicated_wal_loses_nothing() {
 
 #[test]
 fn an_append_to_a_replicated_wal_proves_ownership() {
-    for (name, short) in [("zombie", 1), ("restore", 0), ("no-masters", 0)] {
+    for (name, short) in [("zombie", 1), ("replicated-restore", 0), ("no-masters", 0)] {
         let (failed, _) = run_all(0..short_or_long(short, 20), &["--scenario", name, "--replicated"]);
         assert!(failed.is_empty(), "`simulation SEED --scenario {name} --replicated` gives these again: {failed:#?}");
     }
