@@ -5,6 +5,7 @@ from functools import partial
 from typing import Any
 
 from ..family import Family
+from ..gateway import Gateway
 from ..model import IDS, NOTES, ORDERS, REGIONS, VISITS, Definition, Row, Table
 from ..project import DATASETS, TAG
 from ..protocols import QUERIES, write_ingest
@@ -92,14 +93,25 @@ def raw_tables_equal_the_model(world: World) -> None:
         world.eventually(check) if _is_asynchronous(world, name) else check()
 
 
+def _settled_status(world: World, gateway: Gateway) -> dict[str, Any]:
+    """A load's own tables never settle, so each request takes its whole wait, and the first wait is short.
+
+    The waits grow, because a gateway reports no table as settled if it could not poll the inputs within the wait.
+    """
+    for wait in ("500ms", "2s", "8s") if world.is_under_load else ("2s",):
+        status: dict[str, Any] = world.retried(partial(gateway.rest.get, f"/v1/derived?wait={wait}"))
+        awaited = [table for table in status["tables"] if table["table"].startswith("app")] if world.is_under_load else [status]
+        if all(one["settled"] for one in awaited) and not status.get("promoting"):
+            return status
+    raise AssertionError(f"{gateway.address} does not settle: {status}")
+
+
 def settled_states(world: World) -> dict[str, str]:
     """The state of each derived table, once both gateways have nothing left to do and agree."""
     reports = []
     for gateway in world.deployment.gateways:
-        status = world.retried(partial(gateway.rest.get, f"/v1/derived?wait={'500ms' if world.is_under_load else '2s'}"))
+        status = _settled_status(world, gateway)
         states = {table["table"]: table["state"] for table in status["tables"] if table["table"].startswith("app")}
-        awaited = [table for table in status["tables"] if table["table"] in states] if world.is_under_load else [status]
-        assert all(one["settled"] for one in awaited) and not status.get("promoting"), f"{gateway.address} does not settle: {status}"
         assert states.keys() == world.model.definitions.keys(), f"{gateway.address} runs {states}, not {list(world.model.definitions)}"
         for table in status["tables"]:
             if table["table"] in states:
