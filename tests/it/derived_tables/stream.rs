@@ -6,6 +6,8 @@ use serde_json::json;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+const COMPARE_AGAIN: &str = "compare again when it has caught up";
+
 /// Tells the writer to end, also when the test fails.
 pub(super) struct Stop<'a>(pub(super) &'a AtomicBool);
 
@@ -55,7 +57,9 @@ fn tables_keep_up_and_are_waited_for_and_promoted_while_rows_keep_coming() {
         project.write("derived/daily.yaml", &DAILY.replace("count(*)", "count(*) * 1000"));
         project.derived(&["apply", "--env", "dev"]).ok();
         project.fresh();
-        let differs = project.derived(&["diff", "prod", "dev", "app.daily"]);
+        // A comparison waits 10 s at most for the tables to catch up.
+        let compare = || project.derived(&["diff", "prod", "dev", "app.daily"]);
+        let differs = wait_for("a comparison", || Some(compare()).filter(|done| !done.out.contains(COMPARE_AGAIN)));
         assert!(differs.code == Some(2) && differs.out.contains("2026-01-03 … 2026-01-04"), "{differs:?}");
         let before = sent.load(Ordering::Relaxed);
         let started = Instant::now();
@@ -69,4 +73,20 @@ fn tables_keep_up_and_are_waited_for_and_promoted_while_rows_keep_coming() {
     });
     project.fresh();
     assert_eq!(project.events_in("app.fourth"), sent.into_inner() * 1000);
+}
+
+#[test]
+fn a_table_that_lacks_changes_is_compared_only_when_it_has_caught_up() {
+    let project = Project::served();
+    project.write("derived/daily.yaml", &DAILY.replace("count(*)", "count(*) * 1000"));
+    project.derived(&["apply", "--env", "dev"]).ok();
+    project.fresh();
+    project.derived(&["pause", "app.daily"]).ok();
+    let line = json!({ "user_id": "u0", "at": "2026-01-03T12:00:00.5Z" });
+    assert_eq!(project.cluster.http().ingest("raw.events", &line.to_string()).unwrap().0, 200);
+    let refused = project.derived(&["diff", "prod", "dev", "app.daily"]);
+    assert!(refused.code == Some(1) && refused.out.contains("'app.daily' is paused") && refused.out.contains(COMPARE_AGAIN), "{refused:?}");
+    project.derived(&["resume", "app.daily"]).ok();
+    project.fresh();
+    assert_eq!(project.derived(&["diff", "prod", "dev", "app.daily"]).code, Some(2));
 }

@@ -47,7 +47,7 @@ pub async fn comparable_versions(cluster: &Arc<Cluster>, runner: &Arc<Runner>, t
     let lagging = runner.lagging(&derived, CATCH_UP_TIMEOUT).await;
     if let Some(stale) = derived.iter().find_map(|name| lagging.iter().find(|t| t.table == *name)) {
         return Err(Error::refused(format!(
-            "'{}' is {}: its rows were computed from other versions of its inputs",
+            "'{}' is {}: its rows were computed from other versions of its inputs; compare again when it has caught up",
             stale.table, stale.state
         )));
     }
