@@ -164,6 +164,25 @@ impl History {
         self.join_equal();
     }
 
+    /// Forgets the states in which the spans differ, and with them the bounds of merged tablets, which are prefixes of row keys.
+    pub(crate) fn forget_bounds(&mut self) {
+        self.spans.dedup_by(|right, left| {
+            let mut shared = Vec::new();
+            for (own, other) in left.samples.iter().rev().zip(right.samples.iter().rev()) {
+                // All spans end at the tablet's newest seq, but may have reached it at different times.
+                if own.seq == other.seq || shared.is_empty() {
+                    shared.push(Sample { time: own.time.max(other.time), seq: own.seq.max(other.seq) });
+                }
+                if own != other {
+                    break;
+                }
+            }
+            shared.reverse();
+            (left.samples, left.range.end) = (shared, right.range.end.take());
+            true
+        });
+    }
+
     /// The history of the keys in `version`, up to that version. From `time` on, their state is the one at `seq`.
     pub(crate) fn up_to(&self, version: &VersionMap, time: Micros, seq: Seq) -> Self {
         let mut spans = Vec::new();

@@ -26,6 +26,7 @@ impl Inner {
         self.snapshots.expire_below(horizon);
         self.age_horizon.release(self.shared.removal_time());
         self.history.lock().samples.forget_below(horizon);
+        self.history.lock().samples.forget_bounds();
         let old = self.give_up_bases().await;
         self.compact_together().await?;
         // Manifests have the first and last key of each SSTable. Fencing needs the newest versions, so they are displaced first.

@@ -227,6 +227,36 @@ async fn history_ends_with_its_length_and_at_a_purge() {
 }
 
 #[tokio::test]
+async fn a_purge_removes_the_split_point_of_merged_tablets_from_the_history() {
+    const SPLIT_POINT: &str = "k05-erased";
+    for (is_horizon_after_merge, later_writes) in [(true, 0), (false, 0), (false, 2)] {
+        let mut timeline = Timeline::new(TableKind::Raw, "1h").await;
+        timeline.split(0, SPLIT_POINT).await;
+        for (index, key) in [key(1), key(9)].into_iter().enumerate() {
+            timeline.tick();
+            write(&timeline.tablets[index], set(&key, "old")).await;
+            timeline.model.insert(key, "old".into());
+        }
+        timeline.merge(0).await;
+        timeline.states.clear();
+        let tablet = timeline.tablets[0].clone();
+        for n in 0..later_writes {
+            timeline.tick();
+            write(&tablet, set(&key(1), &n.to_string())).await;
+            timeline.model.insert(key(1), n.to_string());
+        }
+        timeline.tick();
+
+        tablet.purge(if is_horizon_after_merge { tablet.visible() } else { Seq::ZERO }).await.unwrap();
+        let manifest = timeline.engine.procedures().manifest(tablet.id()).await.unwrap();
+        assert!(!String::from_utf8_lossy(&manifest.encode().unwrap()).contains(SPLIT_POINT), "{manifest:?}");
+        timeline.check().await;
+        timeline.restart().await;
+        timeline.check().await;
+    }
+}
+
+#[tokio::test]
 async fn a_capped_derived_tablet_has_its_old_rows_at_the_present_version() {
     let mut timeline = Timeline::new(TableKind::Derived, "1h").await;
     let mut times = Vec::new();
