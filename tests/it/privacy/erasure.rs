@@ -293,3 +293,26 @@ fn a_receipt_lists_history_that_an_environment_has_inherited() {
     let entry = receipt["remains"].as_array().unwrap().iter().find(|entry| entry["name"] == "app__dev.senders");
     assert!(entry.is_some_and(|entry| entry["detail"].as_str().unwrap().contains("no subject column of this kind")), "{receipt}");
 }
+
+#[test]
+#[ignore = "an erasure takes over a minute: .ci/long derived"]
+fn a_receipt_lists_the_split_points_of_tablets_that_are_merged_after_the_purge() {
+    let users = format!("name: raw.users\nkey: [user_id: string]\nsubject: {{column: user_id}}\nhistory: 1d\nsplit_at: [[{SUBJECT}]]\n");
+    let project = Project::deploy(&[], &[("sources/users.yaml", &users)]);
+    project.ingest("raw.users", ["A", SUBJECT].map(|user| json!({ "user_id": user })));
+    let lists_bounds = |id| {
+        let receipt = project.erasure_when(id, |erasure| erasure["state"] == "done");
+        receipt["remains"].as_array().unwrap().iter().any(|place| place["kind"] == "tablet_bounds")
+    };
+    let erase = format!("privacy erase {SUBJECT} --no-wait");
+    project.run(&erase).ok();
+    project.erasure_when(1, |erasure| erasure["tables"][0]["purged"] == true);
+    let tablets = &project.http.get("/v1/admin/tablets?table=raw.users")["tablets"];
+    project.run(&format!("admin merge {} {}", tablets[0]["id"], tablets[1]["id"])).ok();
+    assert_ne!(project.http.get("/v1/privacy/erasures/1")["state"], "done", "the merge came too late");
+    assert!(lists_bounds(1));
+
+    project.run(&erase).ok();
+    assert!(!lists_bounds(2));
+    assert_eq!(marked_files(&project), [] as [PathBuf; 0]);
+}
