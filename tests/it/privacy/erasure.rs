@@ -297,9 +297,12 @@ fn a_receipt_lists_history_that_an_environment_has_inherited() {
 #[test]
 #[ignore = "an erasure takes over a minute: .ci/long derived"]
 fn a_receipt_lists_the_split_points_of_tablets_that_are_merged_after_the_purge() {
-    let users = format!("name: raw.users\nkey: [user_id: string]\nsubject: {{column: user_id}}\nhistory: 1d\nsplit_at: [[{SUBJECT}]]\n");
-    let project = Project::deploy(&[], &[("sources/users.yaml", &users)]);
+    let users = "name: raw.users\nkey: [user_id: string]\nsubject: {column: user_id}\nhistory: 1d\n";
+    let count = "name: app.count\nsql: select count(*) as users from raw.users\n";
+    let project = Project::deploy(&[], &[("sources/users.yaml", users), ("derived/count.yaml", count)]);
+    let tablets = || project.http.get("/v1/admin/tablets?table=raw.users")["tablets"].clone();
     project.ingest("raw.users", ["A", SUBJECT].map(|user| json!({ "user_id": user })));
+    project.run(&format!("admin split {} --at [\"{SUBJECT}\"]", tablets()[0]["id"])).ok();
     let lists_bounds = |id| {
         let receipt = project.erasure_when(id, |erasure| erasure["state"] == "done");
         receipt["remains"].as_array().unwrap().iter().any(|place| place["kind"] == "tablet_bounds")
@@ -307,12 +310,12 @@ fn a_receipt_lists_the_split_points_of_tablets_that_are_merged_after_the_purge()
     let erase = format!("privacy erase {SUBJECT} --no-wait");
     project.run(&erase).ok();
     project.erasure_when(1, |erasure| erasure["tables"][0]["purged"] == true);
-    let tablets = &project.http.get("/v1/admin/tablets?table=raw.users")["tablets"];
-    project.run(&format!("admin merge {} {}", tablets[0]["id"], tablets[1]["id"])).ok();
+    project.run(&format!("admin merge {} {}", tablets()[0]["id"], tablets()[1]["id"])).ok();
     assert_ne!(project.http.get("/v1/privacy/erasures/1")["state"], "done", "the merge came too late");
     assert!(lists_bounds(1));
 
     project.run(&erase).ok();
     assert!(!lists_bounds(2));
-    assert_eq!(marked_files(&project), [] as [PathBuf; 0]);
+    // The receipt lists the master's files, which keep earlier split points.
+    assert_eq!(files::containing(&project.path("data/bucket/tablets"), &MARKERS), [] as [PathBuf; 0]);
 }

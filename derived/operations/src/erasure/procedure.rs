@@ -8,7 +8,7 @@
 
 use super::propagation::{Horizons, Propagation, closed_windows};
 use super::receipt::{self, Erasure, ErasureState};
-use super::remains::{self, Leftovers, TABLET_BOUNDS};
+use super::remains::{self, Leftovers};
 use super::scope::{DerivedTable, Scope};
 use super::{derived_rows, exports, raw_rows};
 use cluster_client::Cluster;
@@ -207,18 +207,11 @@ impl<'a> Procedure<'a> {
         self.cluster.raise_read_floors(&[table.id]).await?;
         let mut purged = BTreeSet::new();
         loop {
-            let catalog = self.cluster.catalog();
-            let mut left = catalog.tablets_of(table.id).to_vec();
+            let mut left = self.cluster.catalog().tablets_of(table.id).to_vec();
+            let was_split = left.len() > 1;
             left.retain(|tablet| purged.insert(tablet.id));
             if left.is_empty() {
-                // Stored now, because the tablets may be merged before the receipt is written.
-                let bounds = remains::tablet_bounds(table, &catalog);
-                let note = |erasure: &mut Erasure| {
-                    erasure.table(table).purged = true;
-                    erasure.remains.retain(|place| place.kind != TABLET_BOUNDS || place.name != table.name);
-                    erasure.remains.extend(bounds.clone());
-                };
-                return self.update(note).await;
+                return self.update(|erasure| (erasure.table(table).purged, erasure.table(table).was_split) = (true, was_split)).await;
             }
             let purges = stream::iter(left).map(|tablet| self.purge_tablet(tablet, horizon));
             purges.buffer_unordered(CONCURRENT_PURGES).try_collect::<()>().await?;
@@ -255,8 +248,8 @@ impl<'a> Procedure<'a> {
         let mut missed_servers = self.wait_for_master().await?;
         missed_servers.extend(self.cluster.catalog().servers.keys());
         missed_servers.retain(|server| !servers.contains_key(server));
-        let bounds = self.erasure()?.remains.into_iter().filter(|place| place.kind == TABLET_BOUNDS).collect();
-        Ok(Leftovers { files, missed_servers, is_versioned, recomputed: Vec::new(), bounds })
+        let split_tables = self.erasure()?.tables.iter().filter(|table| table.was_split).map(|table| table.id).collect();
+        Ok(Leftovers { files, missed_servers, is_versioned, recomputed: Vec::new(), split_tables })
     }
 
     /// Waits until no table is being copied, and the master has deleted obsolete tablets. Returns the stopped tablet servers.

@@ -89,6 +89,9 @@ pub struct ErasedTable {
     pub rows_deleted: u64,
     /// Whether the table's files have been rewritten.
     pub purged: bool,
+    /// Whether it had several tablets when its files were rewritten. They keep its split points, even after a merge.
+    #[serde(default)]
+    pub was_split: bool,
 }
 
 /// A place that may still hold data of erased subjects.
@@ -115,7 +118,7 @@ impl Erasure {
     /// The entry of a table, which is added if it is missing.
     pub(super) fn table(&mut self, table: &common::schema::Table) -> &mut ErasedTable {
         let at = self.tables.iter().position(|known| known.id == table.id.0).unwrap_or_else(|| {
-            self.tables.push(ErasedTable { id: table.id.0, table: table.name.clone(), rows_deleted: 0, purged: false });
+            self.tables.push(ErasedTable { id: table.id.0, table: table.name.clone(), rows_deleted: 0, purged: false, was_split: false });
             self.tables.len() - 1
         });
         &mut self.tables[at]

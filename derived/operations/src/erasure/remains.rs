@@ -28,7 +28,6 @@ const MAX_PER_KIND: usize = 200;
 /// The heat map keeps 7 days in columns of an hour.
 const HEAT_MAP_RETENTION: Duration = Duration::from_secs((7 * 24 + 2) * 3_600);
 const NEXT_ERASURE: &str = "the next erasure";
-pub(super) const TABLET_BOUNDS: &str = "tablet_bounds";
 
 /// What the purge could not reach.
 pub(super) struct Leftovers {
@@ -38,8 +37,8 @@ pub(super) struct Leftovers {
     pub is_versioned: bool,
     /// Derived tables whose runs have computed rows of the subjects again.
     pub recomputed: Vec<String>,
-    /// The [`tablet_bounds`] of the tables when they were purged.
-    pub bounds: Vec<Remainder>,
+    /// The ids of the tables that had several tablets when they were purged.
+    pub split_tables: Vec<u64>,
 }
 
 fn entry(kind: &str, name: impl ToString, detail: impl Into<String>, until: impl ToString) -> Remainder {
@@ -75,9 +74,7 @@ pub(super) async fn list(cluster: &Arc<Cluster>, scope: &Scope, leftovers: &Left
     all.extend(super::copies::unproved(&catalog, scope));
     all.extend(super::exports::undelivered(cluster, scope));
     all.extend(super::exports::topics(&catalog, scope));
-    all.extend(tables.iter().flat_map(|table| in_storage(table, &catalog)));
-    let merged: Vec<_> = leftovers.bounds.iter().filter(|bounds| !all.contains(bounds)).cloned().collect();
-    all.extend(merged);
+    all.extend(tables.iter().flat_map(|table| in_storage(table, &catalog, leftovers)));
     all.extend(leftovers.files.iter().map(|path| entry("file", path, "it could not be deleted", "an erasure after its server restarts")));
     let server = |id| {
         entry("server", id, "its WAL, WAL replicas and disk cache: it was not running", "its volume is deleted, or an erasure reaches it")
@@ -263,15 +260,14 @@ fn undeclared(catalog: &Catalog, scope: &Scope) -> Vec<Remainder> {
     tables.filter(|table| table.kind == TableKind::Raw && table.spec.subject.is_none()).filter_map(suspect).collect()
 }
 
-/// The split points of a table. After a merge, its SSTable ranges and its history keep them until the next purge.
-pub(super) fn tablet_bounds(table: &Table, catalog: &Catalog) -> Option<Remainder> {
-    let (detail, until) = ("a split point can be the start of a row key", "an erasure after its tablets are merged");
-    (catalog.tablets_of(table.id).len() > 1).then(|| entry(TABLET_BOUNDS, &table.name, detail, until))
-}
-
 /// What a purged table can hold that no scan shows.
-fn in_storage(table: &Table, catalog: &Catalog) -> Vec<Remainder> {
-    let mut found = Vec::from_iter(tablet_bounds(table, catalog));
+fn in_storage(table: &Table, catalog: &Catalog, leftovers: &Leftovers) -> Vec<Remainder> {
+    let mut found = Vec::new();
+    // A merged tablet keeps the split point in its SSTable ranges and its history, until the next purge.
+    if catalog.tablets_of(table.id).len() > 1 || leftovers.split_tables.contains(&table.id.0) {
+        let until = "an erasure after its tablets are merged";
+        found.push(entry("tablet_bounds", &table.name, "a split point can be the start of a row key", until));
+    }
     if table.families.iter().any(|family| family.gc.looks_at_age()) {
         found.push(entry("expired_rows", &table.name, "rows that expired in the 10 minutes before the purge", NEXT_ERASURE));
     }
