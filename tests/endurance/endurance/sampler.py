@@ -4,6 +4,7 @@ import json
 import os
 import threading
 import time
+import zlib
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -20,6 +21,7 @@ SAMPLES = 360
 # Most objects are garbage that is younger than this, and would hide a slow leak.
 GARBAGE_SECONDS = 900
 MIB = 1 << 20
+PROBE_INPUT = str(list(range(30_000))).encode()
 
 
 def _process_tree(pid: int) -> list[Path]:
@@ -46,6 +48,13 @@ def _is_old(path: Path) -> bool:
         return time.time() - path.stat().st_mtime > GARBAGE_SECONDS
     except FileNotFoundError:
         return False
+
+
+def _probe_ms() -> float:
+    """The CPU time of a fixed task, which shows the machine's speed. Compression releases the GIL, so it does not delay the clients."""
+    started = time.thread_time()
+    zlib.compress(PROBE_INPUT)
+    return 1000 * (time.thread_time() - started)
 
 
 class Sampler:
@@ -89,6 +98,8 @@ class Sampler:
         objects = _files(self._folder / "bucket")
         yield "store", "objects", len(objects)
         yield "store, old", "objects", sum(map(_is_old, objects))
+        yield "machine", "probe ms", _probe_ms()
+        yield "machine", "load / core", os.getloadavg()[0] / len(os.sched_getaffinity(0))
         for client, seconds in self._clients.take_latencies().items():
             yield f"{client}, mean", "latency ms", 1000 * mean(seconds)
             yield f"{client}, max", "latency ms", 1000 * max(seconds)

@@ -6,6 +6,8 @@ from statistics import median
 
 # The growth that each unit may show: a factor, and an amount for small values.
 TOLERANCES = {"memory MiB": (1.1, 8), "open files": (1.1, 8), "disk MiB": (1.1, 2), "objects": (1.1, 50), "latency ms": (1.5, 5)}
+# These describe the machine, not the cluster. They are printed to explain a change of latency.
+UNJUDGED = ("probe ms", "load / core")
 MIN_SAMPLES = 3
 
 
@@ -25,8 +27,11 @@ class Trend:
 
     @property
     def levels_off(self) -> bool:
+        if self.unit in UNJUDGED:
+            return True
         factor, amount = TOLERANCES[self.unit]
         return self.medians[2] <= factor * self.medians[1] + amount
 
     def __str__(self) -> str:
-        return f"{self.subject:14}{self.unit:12}{''.join(f'{value:10.1f}' for value in self.medians)}  {'level' if self.levels_off else 'GROWS'}"
+        verdict = "" if self.unit in UNJUDGED else "level" if self.levels_off else "GROWS"
+        return f"{self.subject:14}{self.unit:12}{''.join(f'{value:10.1f}' for value in self.medians)}  {verdict}"
