@@ -89,7 +89,7 @@ pub struct ErasedTable {
     pub rows_deleted: u64,
     /// Whether the table's files have been rewritten.
     pub purged: bool,
-    /// Whether it had several tablets when its files were rewritten. They keep its split points, even after a merge.
+    /// Whether it had several tablets when its files were rewritten. Those files keep its split points, even after a merge.
     #[serde(default)]
     pub was_split: bool,
 }
