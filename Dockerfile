@@ -1,6 +1,6 @@
 # The Stele image. It needs BuildKit. See docs/guides/containers.md.
 
-ARG BUILDER_IMAGE=rust:1.95.0-bookworm
+ARG BUILDER_IMAGE=rust:1.100.1-bookworm
 ARG BASE_IMAGE=debian:bookworm-slim
 # `compiled` builds the sources. `prebuilt` takes the file `stele` from the root of the build context.
 ARG BINARY=compiled

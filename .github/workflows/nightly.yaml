@@ -28,7 +28,7 @@ jobs:
           - install
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --init --privileged
     timeout-minutes: 360
     env:

@@ -24,7 +24,7 @@ jobs:
           - { parts: clients connectors sql dbt histories console, cache: debug }
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --init --privileged
     timeout-minutes: 90
     steps:

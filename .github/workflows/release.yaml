@@ -14,7 +14,7 @@ jobs:
   build:
     runs-on: ubuntu-24.04
     # Its glibc decides on which systems the binary runs.
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4

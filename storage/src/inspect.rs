@@ -34,7 +34,6 @@ pub async fn read_object(path: &str) -> Result<Bytes> {
 
 /// All bytes of the object at `path` in order, which must be the SSTable `name` of `size` bytes. Every checksum is verified, and no row
 /// is decoded. The stream ends with `Corrupt` if the object is missing or damaged, or with `Unavailable`.
-#[must_use]
 pub fn verified_chunks(
     store: &SharedStore,
     path: &object_store::path::Path,

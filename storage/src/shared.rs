@@ -140,7 +140,7 @@ impl Budget {
 
     fn try_admit(&self, bytes: usize) -> bool {
         let limit = self.limit;
-        self.used.fetch_update(Ordering::AcqRel, Ordering::Acquire, |used| (used < limit).then(|| used + bytes)).is_ok()
+        self.used.try_update(Ordering::AcqRel, Ordering::Acquire, |used| (used < limit).then(|| used + bytes)).is_ok()
     }
 
     /// Takes `bytes`, whatever is held.
@@ -152,7 +152,7 @@ impl Budget {
         if bytes > 0 {
             // A count that is too low lets one write more in; one that wraps would stop them all.
             let lower = |used: usize| Some(used.saturating_sub(bytes));
-            let _ = self.used.fetch_update(Ordering::AcqRel, Ordering::Acquire, lower);
+            let _ = self.used.try_update(Ordering::AcqRel, Ordering::Acquire, lower);
             self.freed.notify_waiters();
         }
     }

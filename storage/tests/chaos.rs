@@ -13,7 +13,7 @@ use common::{Error, ErrorKind, Result};
 use futures::TryStreamExt;
 use object_store::memory::InMemory;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::{Engine, EngineConfig, Tablet, TabletOpen};

@@ -18,7 +18,7 @@ use common::store::DurableLocal;
 use common::time::SystemClock;
 use futures::TryStreamExt;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;

@@ -37,7 +37,7 @@ struct Interval {
 
 async fn run(host: &Host, constants: &ServerStats, mut current: Interval, mut monitor: Option<ResourceMonitor>) {
     let (mut summarizer, mut due) = (Summarizer::default(), current.start + TELEMETRY_INTERVAL);
-    for sequence in 1.. {
+    for sequence in 1..=u64::MAX {
         wait_until_due(host, due).await;
         let next = Interval { start: host.clock.monotonic(), usage: host.engine.usage() };
         let samples = host.heat.take();

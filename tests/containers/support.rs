@@ -81,7 +81,7 @@ fn image(variable: &str) -> Result<GenericImage, String> {
     runtime.block_on(async {
         let docker = Docker::connect_with_defaults().map_err(|e| format!("no Docker daemon: {e}"))?;
         docker.ping().await.map_err(|e| format!("no Docker daemon: {e}"))?;
-        docker.inspect_image(&reference).await.map_err(|e| format!("no image '{reference}': {e}"))?;
+        docker.inspect_image(&reference, None).await.map_err(|e| format!("no image '{reference}': {e}"))?;
         Ok::<_, String>(GenericImage::new(name, tag))
     })
 }

@@ -10,7 +10,7 @@ use common::time::Micros;
 use common::value::{Value as Cell, ValueType};
 use prost::Message;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use std::ops::Range;
 

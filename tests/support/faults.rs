@@ -4,7 +4,7 @@
 use super::process::{Finished, stele};
 use super::{Http, Many};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::time::Duration;
 
 /// Longer than a lease and its margin: who is paused so long is taken for dead meanwhile.

@@ -23,7 +23,7 @@ use file_reader::{DecimalMark, Escape, Format, Input, Numbering, ReadOptions, Re
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::json;
 use std::sync::Arc;
 

@@ -15,7 +15,7 @@ use object_store::{
 };
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;

@@ -198,6 +198,7 @@ impl Tls {
     }
 
     fn config(&self, roots: RootCertStore) -> Result<ClientConfig> {
+        #[expect(deprecated, reason = "see `ring` in docs/design/dependencies.md")]
         let builder = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()));
         let builder = builder.with_safe_default_protocol_versions().map_err(Failure::transient)?.with_root_certificates(roots);
         let Some((chain, key)) = &self.identity else { return Ok(builder.with_no_client_auth()) };

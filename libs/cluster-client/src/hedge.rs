@@ -56,12 +56,12 @@ impl Hedge {
     fn count(&self) {
         let more = |reads: u32| (reads < READS_PER_HEDGE * MAX_SAVED_HEDGES).then(|| reads + 1);
         // At the most already.
-        let _ = self.reads.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
+        let _ = self.reads.try_update(Ordering::Relaxed, Ordering::Relaxed, more);
     }
 
     fn take(&self) -> bool {
         let less = |reads: u32| reads.checked_sub(READS_PER_HEDGE);
-        self.reads.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok()
+        self.reads.try_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok()
     }
 }
 

@@ -106,6 +106,7 @@ fn roots(authorities: &str) -> Result<Arc<RootCertStore>> {
     Ok(Arc::new(roots))
 }
 
+#[expect(deprecated, reason = "see `ring` in docs/design/dependencies.md")]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

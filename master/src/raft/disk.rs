@@ -130,7 +130,7 @@ impl Disk {
                         log.insert(*index, entry.as_slice())?;
                     }
                 }
-                LogChange::Remove(range) => log.retain_in::<u64, _>(*range, |_, _| false)?,
+                LogChange::Remove(range) => log.retain_in(*range, |_, _| false)?,
             }
             Ok(())
         })
@@ -142,7 +142,7 @@ impl Disk {
         let log = read.open_table(LOG).map_err(broken)?;
         let range = (range.start_bound().cloned(), range.end_bound().cloned());
         let (mut entries, mut bytes) = (Vec::new(), 0);
-        for found in log.range::<u64>(range).map_err(broken)? {
+        for found in log.range(range).map_err(broken)? {
             let (_, entry) = found.map_err(broken)?;
             bytes += entry.value().len();
             if bytes > max_bytes && !entries.is_empty() {
@@ -189,8 +189,8 @@ fn broken(e: impl Into<redb::Error>) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use redb::BackendError;
     use redb::backends::InMemoryBackend;
-    use std::io;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     /// A file in memory that counts the bytes written to it.
@@ -198,23 +198,23 @@ mod tests {
     struct Counted(InMemoryBackend, Arc<AtomicUsize>);
 
     impl StorageBackend for Counted {
-        fn len(&self) -> io::Result<u64> {
+        fn len(&self) -> Result<u64, BackendError> {
             self.0.len()
         }
 
-        fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
             self.0.read(offset, out)
         }
 
-        fn set_len(&self, len: u64) -> io::Result<()> {
+        fn set_len(&self, len: u64) -> Result<(), BackendError> {
             self.0.set_len(len)
         }
 
-        fn sync_data(&self) -> io::Result<()> {
+        fn sync_data(&self) -> Result<(), BackendError> {
             self.0.sync_data()
         }
 
-        fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
             self.1.fetch_add(data.len(), Ordering::Relaxed);
             self.0.write(offset, data)
         }

@@ -6,9 +6,8 @@ use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::{CommittedLeaderId, LogId, RaftSnapshotBuilder, Snapshot, Vote};
 use parking_lot::Mutex;
 use protocol::rpc::net::Tcp;
-use redb::StorageBackend;
 use redb::backends::InMemoryBackend;
-use std::io;
+use redb::{BackendError, StorageBackend};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -22,19 +21,19 @@ struct RecordingFile {
 }
 
 impl StorageBackend for RecordingFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.file.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut image = vec![0; self.file.len()? as usize];
         self.file.read(0, &mut image)?;
         self.syncing.store(true, Ordering::SeqCst);
@@ -43,7 +42,7 @@ impl StorageBackend for RecordingFile {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.file.write(offset, data)
     }
 }

@@ -87,11 +87,13 @@ impl RaftNetwork<TypeConfig> for Peer {
     }
 }
 
+#[expect(clippy::result_large_err, reason = "openraft defines the error type")]
 async fn heartbeat(transport: &Transport, empty: &Append, timeout: Duration) -> Appended {
     transport.send(Call::Append, transport.encode(empty), timeout).await
 }
 
 /// Sends a heartbeat in place of an append. A success covers no new entries.
+#[expect(clippy::result_large_err, reason = "openraft defines the error type")]
 async fn probe(transport: &Transport, empty: &Append, timeout: Duration) -> Appended {
     match heartbeat(transport, empty, timeout).await? {
         AppendEntriesResponse::Success => Ok(AppendEntriesResponse::PartialSuccess(empty.prev_log_id)),

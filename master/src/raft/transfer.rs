@@ -45,6 +45,7 @@ impl Transfer {
     }
 
     /// Waits for the response. A success covers only the entries that this transfer carries. Cancel safe; returns at most once.
+    #[expect(clippy::result_large_err, reason = "openraft defines the error type")]
     pub(super) async fn response(&mut self) -> Appended {
         match (&mut self.task).await.map_err(|e| NetworkError::new(&e))?? {
             AppendEntriesResponse::Success => Ok(AppendEntriesResponse::PartialSuccess(self.last)),

@@ -68,6 +68,7 @@ impl Transport {
     }
 
     /// Sends an encoded request. The deadline is `timeout` plus the time that its bytes take on the slowest supported link.
+    #[expect(clippy::result_large_err, reason = "openraft defines the error type")]
     pub(super) async fn send<A, E>(&self, call: Call, message: common::Result<Frame>, timeout: Duration) -> Result<A, Failure<E>>
     where
         A: DeserializeOwned,

@@ -128,7 +128,7 @@ impl Attempt<'_> {
             TableOperation::Clone { snapshot: of, source, table, makes, .. } => {
                 let (name, snapshot) = snapshot(of)?;
                 // A clone as of a time takes a snapshot of its own only if the table's history has that time.
-                let time = if let TableSource::At { at, .. } = source { Some(*at).filter(|_| *of == self.id) } else { None };
+                let time = if let TableSource::At { at, .. } = source { (*of == self.id).then_some(*at) } else { None };
                 if let Some(time) = time {
                     self.check_history(&name, snapshot, time).await?;
                 }

@@ -136,3 +136,6 @@ pub fn corrections(plan: &LogicalPlan) -> BTreeSet<&'static str> {
 pub fn order_correction(plan: &LogicalPlan, with_sorts: &LogicalPlan) -> Option<&'static str> {
     relational::order_correction(plan, with_sorts)
 }
+
+// This dependency only selects features.
+use workspace_hack as _;

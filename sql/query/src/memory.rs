@@ -81,7 +81,7 @@ impl MemoryPool for AdjustablePool {
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
         let limit = self.limit_for(reservation);
         let grown = |used: usize| used.checked_add(additional).filter(|total| *total as u64 <= limit);
-        self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grown).map(drop).map_err(|_| {
+        self.used.try_update(Ordering::Relaxed, Ordering::Relaxed, grown).map(drop).map_err(|_| {
             let (wanted, operator) = (ByteSize::b(additional as u64), reservation.consumer().name());
             // An operator that can spill recognizes this variant.
             DataFusionError::ResourcesExhausted(format!("cannot reserve {} for {operator}: {self}", wanted.display().iec()))

@@ -102,7 +102,7 @@ struct Quota {
 impl Quota {
     fn reserve(&self, bytes: u64) -> Result<()> {
         let grown = |used: u64| used.checked_add(bytes).filter(|total| *total <= self.settings.max_bytes);
-        self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grown).map(drop).map_err(|_| {
+        self.used.try_update(Ordering::Relaxed, Ordering::Relaxed, grown).map(drop).map_err(|_| {
             let limit = ByteSize::b(self.settings.max_bytes).display().iec();
             Error::exhausted(format!("the query spills more than {limit} to disk: make it smaller, or raise spill_bytes"), RETRY_AFTER)
         })

@@ -46,7 +46,7 @@ impl ByteBudget {
 
     /// Takes `bytes`, unless nothing is left.
     fn take(&self, bytes: u64) -> bool {
-        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| (left > 0).then(|| left.saturating_sub(bytes))).is_ok()
+        self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| (left > 0).then(|| left.saturating_sub(bytes))).is_ok()
     }
 }
 

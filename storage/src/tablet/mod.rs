@@ -449,7 +449,6 @@ impl Tablet {
 
     /// Reads its SSTables from the store, past all caches, and verifies all of each: one item for each, `Corrupt` for one
     /// that is damaged or lost. Each is held in memory whole.
-    #[must_use]
     pub fn verify_sstables(&self) -> BoxStream<'static, Result<()>> {
         self.inner.verify_sstables()
     }

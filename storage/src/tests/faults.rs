@@ -35,7 +35,7 @@ impl std::fmt::Display for Flaky {
 impl ObjectStore for Flaky {
     async fn put_opts(&self, location: &Path, payload: PutPayload, opts: PutOptions) -> Result<PutResult> {
         let fails = location.as_ref().contains(self.folder)
-            && self.failures.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1)).is_ok();
+            && self.failures.try_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1)).is_ok();
         if fails && self.takes_effect {
             let _ = self.inner.put_opts(location, payload, opts).await;
         } else if !fails {
@@ -118,7 +118,7 @@ async fn an_own_manifest_that_arrived_late_does_not_fence_its_owner() {
     let (number, mut next) = crate::manifest::ManifestStore::newest(world.store.clone(), t.id()).await.unwrap().unwrap();
     engine.close_tablet(t.id()).await.unwrap();
     let (number, newest) =
-        crate::manifest::ManifestStore::newest(world.store.clone(), t.id()).await.unwrap().map_or((number, next.clone()), |n| n);
+        crate::manifest::ManifestStore::newest(world.store.clone(), t.id()).await.unwrap().unwrap_or((number, next.clone()));
     next = newest;
     let store = flaky(&mut world, "/manifest/", false);
     next.highest_timestamp = common::time::Micros(1);

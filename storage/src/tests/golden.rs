@@ -1,5 +1,5 @@
 //! The bytes of each format, as released. A difference means that stored data would no longer be read: a new
-//! version number, a reader for both, and a further golden file.
+//! version number, a reader for both, and a further golden file. Only a new compressor may change the bytes of a version.
 
 use crate::format::{
     CellKind, DedupEntry, LogBody, LogName, LogPart, LogRecord, Manifest, Outcome, Rows, Slice, SliceKey, SstableName, SstableRef,
@@ -229,6 +229,18 @@ async fn bytes_of_keys_by_parts_are_as_released() {
     let bytes = store.get(&crate::format::names::sstable(&name)).await.unwrap().bytes().await.unwrap();
     golden("sstable-v4-parts", &bytes);
     assert_eq!(crate::inspect::Sstable::read(bytes).await.unwrap().properties.rows, 60);
+}
+
+/// The format leaves the choice of LZ4 matches to the compressor. Releases up to 0.3.0 chose others.
+#[tokio::test]
+async fn sstables_of_an_earlier_lz4_compressor_have_the_same_contents() {
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("testdata");
+    let contents = async |path| crate::inspect::Sstable::contents(std::fs::read(path).unwrap().into()).await.unwrap();
+    for name in ["sstable-v4", "sstable-v4-parts", "sstable-v5"] {
+        let earlier = contents(folder.join("earlier-lz4").join(name)).await;
+        assert!(earlier.len() >= 60, "{name}");
+        assert_eq!(earlier, contents(folder.join(name)).await, "{name}");
+    }
 }
 
 #[test]

@@ -27,7 +27,7 @@ impl SampleBudget {
     fn try_take(&self, held: usize) -> bool {
         let limit = if held < SMALL_SAMPLE_ROWS { MAX_SERVER_ROWS } else { MAX_SERVER_ROWS - RESERVED_ROWS };
         let grow = |used: usize| (used < limit).then_some(used + 1);
-        held < MAX_SAMPLE_ROWS && self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow).is_ok()
+        held < MAX_SAMPLE_ROWS && self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, grow).is_ok()
     }
 }
 

@@ -96,7 +96,7 @@ fn procedures_survive_the_loss_of_servers_and_of_the_leading_master() {
         }
         writers.wait_for_more(100);
         let now = tablets(&http);
-        for pair in now.chunks_exact(2) {
+        for pair in now.as_chunks::<2>().0 {
             admin(&url, &["merge", &id(&pair[0]), &id(&pair[1]), "--no-wait"]);
         }
         writers.wait_for_more(100);

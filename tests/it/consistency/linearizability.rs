@@ -4,7 +4,7 @@ use super::history::{Answer, Event, Op, check};
 use crate::support::faults::{self, Faults};
 use crate::support::{Http, Many, short_or_long, wait_for};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};

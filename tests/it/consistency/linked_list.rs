@@ -6,7 +6,7 @@ use super::rings::{self, Counts, WIDTH};
 use crate::support::faults::{self, Faults};
 use crate::support::{Http, Many, cpu, wait_for};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};

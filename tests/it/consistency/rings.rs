@@ -5,7 +5,7 @@
 //! This joins all lists into one ring.
 
 use crate::support::{DEADLINE, Http, short_or_long};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
 use std::collections::HashMap;

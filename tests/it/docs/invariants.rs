@@ -24,7 +24,7 @@ fn invariants(prose: &str) -> Vec<String> {
 fn named_tests(item: &str) -> Vec<&str> {
     let (mut names, mut in_list) = (Vec::new(), false);
     let pieces: Vec<&str> = item.split('`').collect();
-    for pair in pieces.chunks_exact(2) {
+    for pair in pieces.as_chunks::<2>().0 {
         let before = pair[0].trim();
         in_list = before.ends_with("Test:") || before.ends_with("Tests:") || (in_list && [",", "and", ", and"].contains(&before));
         if in_list {

@@ -4,7 +4,7 @@ use super::{KEY, client, create_table_with_a_row, row_path};
 use crate::support::{Cluster, Http, Role, wait_for};
 use rand::distr::{Alphanumeric, SampleString};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use reqwest::Method;
 use std::collections::{BTreeMap, BTreeSet};
 

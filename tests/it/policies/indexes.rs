@@ -3,7 +3,7 @@
 use super::shop::{Files, MARKER, ORDERS, ROWS, Shop, assert_fails, assert_no_marker, load, query, rows};
 use crate::support::{Http, wait_for};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
 const INDEXES: &str = "indexes: [amount, email, [region, seller]]";

@@ -4,7 +4,7 @@ use super::shop::{Files, MARKER, ORDERS, ROLES, ROWS, Shop, assert_no_marker, lo
 use crate::support::{Http, cpu, short_or_long};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
 const SEED: u64 = 7;

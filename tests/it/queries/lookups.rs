@@ -3,7 +3,7 @@
 use crate::support::{Cluster, Http, Role, cpu, short_or_long, wait_for};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use reqwest::Method;
 use serde_json::{Value, json};
 

@@ -5,7 +5,7 @@ use crate::support::Finished;
 use cluster_client::rows::values::write_json;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
@@ -59,7 +59,7 @@ fn query(parts: &[(&str, &Value)], explicit: bool, rng: &mut StdRng) -> String {
 
 /// Creates a table with a random key of two parts; returns their names and the rows in key order.
 fn random_table(server: &Server, table: &str, rng: &mut StdRng) -> (Vec<&'static str>, Vec<Value>) {
-    let names: Vec<_> = NAMES.choose_multiple(rng, 2).copied().collect();
+    let names: Vec<_> = NAMES.sample(rng, 2).copied().collect();
     let kinds = ["string", "string nullable", "string desc nullable", "bytes", "bytes nullable", "int64 nullable"];
     let types = [*kinds.choose(rng).unwrap(), *kinds.choose(rng).unwrap()];
     server.create(&json!({ "name": table, "key": [{ names[0]: types[0] }, { names[1]: types[1] }], "columns": { "n": "int64" } }));

@@ -50,6 +50,7 @@ impl Net for TlsNet {
 fn tls(trusted: &Certificates, alpn: &str, identity: Option<(&Certificates, &str)>) -> SharedNet {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(trusted.path("ca.crt")).unwrap()).unwrap();
+    #[expect(deprecated, reason = "see `ring` in docs/design/dependencies.md")]
     let builder = ClientConfig::builder().with_root_certificates(roots);
     let mut config = match identity {
         Some((certs, name)) => {

@@ -14,7 +14,7 @@ use common::schema::Table;
 use futures::TryStreamExt;
 use protocol::rpc::tablet::Conditional;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -8,7 +8,7 @@ use cluster_client::Cluster;
 use master::raft::Disk;
 use protocol::config::{LogKind, MasterConfig, TabletServerConfig};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -13,7 +13,7 @@ use common::transaction::{Condition, RowWrite};
 use common::{Error, Result};
 use futures::TryStreamExt;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

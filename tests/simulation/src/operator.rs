@@ -12,7 +12,7 @@ use common::{Error, Result};
 use protocol::rpc::master::{Command, Procedure, ProcedureView, Reply, TabletView};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::replicated::REPLICAS;

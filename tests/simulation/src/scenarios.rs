@@ -4,7 +4,7 @@ use crate::plan::{Commits, Fault, Kind, Plan, Promise, Victim, host};
 use crate::wal_scenarios;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::time::Duration;
 
 /// Changes a plan without faults into one of a scenario.
@@ -123,7 +123,7 @@ fn link(plan: &mut Plan, seed: u64, _: &mut StdRng) {
 /// The repair of one cut may have to wait for that of the other. A gateway that misses two servers may become unready instead.
 fn pair(plan: &mut Plan, _: u64, random: &mut StdRng) {
     plan.time += RECOVERY / 2;
-    links(plan).choose_multiple(random, 2).for_each(|link| plan.suffer(link.clone()));
+    links(plan).sample(random, 2).for_each(|link| plan.suffer(link.clone()));
     plan.recovers(1);
 }
 

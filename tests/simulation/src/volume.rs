@@ -2,8 +2,8 @@
 
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
-use redb::StorageBackend;
+use rand::{RngExt, SeedableRng};
+use redb::{BackendError, StorageBackend};
 use std::io;
 use std::sync::Arc;
 
@@ -106,11 +106,11 @@ impl Opened {
 }
 
 impl StorageBackend for Opened {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.state()?.now.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let state = self.state()?;
         let from = offset as usize;
         let there = state.now.get(from..from + out.len()).ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
@@ -118,11 +118,11 @@ impl StorageBackend for Opened {
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.change(Change::Length(len as usize))
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.change(Change::Length(len as usize))?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let state = &mut *self.state()?;
         for change in std::mem::take(&mut state.unsynced) {
             change.apply(&mut state.synced);
@@ -130,8 +130,8 @@ impl StorageBackend for Opened {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.change(Change::Bytes(offset as usize, data.to_vec()))
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.change(Change::Bytes(offset as usize, data.to_vec()))?)
     }
 }
 

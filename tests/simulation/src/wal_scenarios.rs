@@ -1,7 +1,7 @@
 //! Scenarios of the replicated WAL. None loses or damages more than one volume, so no acknowledged write may be lost.
 
 use crate::plan::{Fault, Kind, Plan, Victim, ZONES, host, zone_of};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use std::time::Duration;
 

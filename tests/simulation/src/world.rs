@@ -16,7 +16,7 @@ use common::threads::Threads;
 use parking_lot::Mutex;
 use protocol::runtime::RuntimeEnv;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};

@@ -83,7 +83,7 @@ impl Budget {
         let wanted = used.next_multiple_of(GRANULE_BYTES).min(limit);
         if wanted != self.reserved {
             let update = |total: usize| Some(total - self.reserved + wanted).filter(|total| *total <= limit);
-            self.pool.reserved.fetch_update(Relaxed, Relaxed, update).map_err(|_| Error::Busy)?;
+            self.pool.reserved.try_update(Relaxed, Relaxed, update).map_err(|_| Error::Busy)?;
         }
         (self.used, self.reserved) = (used, wanted);
         self.check()

@@ -14,7 +14,7 @@ use file_reader::{Input, Numbering, Partition, ReadOptions, Reader, Source};
 use parquet::arrow::ArrowWriter;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::sync::Arc;
 
 const ROWS: usize = 48;

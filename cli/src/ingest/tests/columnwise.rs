@@ -5,7 +5,7 @@ use cluster_client::rows::json::JsonRows;
 use file_reader::{Escape, Format, Input, Next, Numbering, Partition, ReadOptions, Reader, Source};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::sync::Arc;
 
 /// The rows that were read as columns, and those that were rejected.

@@ -168,7 +168,7 @@ impl Catalog {
             (true, false) => &[Generated::Virtual, Generated::Stored],
         };
         let entry = match (settings.filter(|settings| settings.is_whole), table.entries.split_first()) {
-            (Some(settings), Some((own, above))) if settings.is_via_root => Some(*own).filter(|_| above.iter().all(|entry| *entry == 0)),
+            (Some(settings), Some((own, above))) if settings.is_via_root => above.iter().all(|entry| *entry == 0).then_some(*own),
             (Some(_), Some(_)) if !table.is_partitioned => table.entries.iter().copied().find(|entry| *entry != 0),
             _ => None,
         };

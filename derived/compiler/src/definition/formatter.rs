@@ -205,10 +205,7 @@ fn blocks(text: &str) -> Option<(Vec<String>, Vec<Block>)> {
             }
         }
     }
-    match blocks.last_mut() {
-        None => return None,
-        Some(last) => last.lines.append(&mut above),
-    }
+    blocks.last_mut()?.lines.append(&mut above);
     Some((head, blocks))
 }
 

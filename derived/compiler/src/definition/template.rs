@@ -167,7 +167,7 @@ fn check_placeholders(place: Place<'_>, sql: &str) -> Result<(), Problem> {
             let before = &sql[..at];
             if before.ends_with(['\'', '"']) {
                 let line = place.lines_before + before.matches('\n').count() + 1;
-                let message = format!("'{}' in quotes is text: write it without quotes, it is a timestamp", &name[1..].replace('_', "."));
+                let message = format!("'{}' in quotes is text: write it without quotes, it is a timestamp", name[1..].replace('_', "."));
                 return Err(Problem { file: place.file.into(), line, column: 0, message });
             }
         }

@@ -70,7 +70,7 @@ impl StateCache {
     /// An empty cache.
     #[must_use]
     pub fn new(max_bytes: usize) -> Self {
-        Self(Cache::with_weighter(max_bytes / ENTRY_BYTES, max_bytes as u64, ByBytes))
+        Self(Cache::with_weighter(max_bytes as u64, ByBytes))
     }
 
     /// Its memory.
@@ -120,7 +120,7 @@ impl InputCache {
             shape: (lookup.columns.to_vec(), lookup.output.to_vec(), lookup.filters.to_vec()),
             keys: Codec::ascending(key.iter().map(|at| schema.field(*at).data_type().clone())).ok()?,
             rows: Codec::ascending(schema.fields().iter().map(|field| field.data_type().clone())).ok()?,
-            cached: Cache::with_weighter(max_bytes / ENTRY_BYTES, max_bytes as u64, ByBytes),
+            cached: Cache::with_weighter(max_bytes as u64, ByBytes),
             schema,
             key,
         })

@@ -3,7 +3,7 @@
 use super::histories::{is_long, maintain_all};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// `$x` and `$y` are relations, and `$on` is a condition on their aliases `x` and `y`.
 const OPERATORS: &[&str] = &[

@@ -2,7 +2,7 @@
 
 use super::harness::{Event, World, size};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
 
 const DAYS: &str = r#"

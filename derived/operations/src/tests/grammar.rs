@@ -2,7 +2,7 @@
 //!
 //! Above the first level every table has the columns `user`, `day` and `n`, so any table can read any other.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 /// Events are complete up to this hour, the first of a Monday. Each level may read a day ahead, and weeks end

@@ -6,7 +6,7 @@ mod time;
 
 use super::harness::{Event, World, size};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use runner::report::status::RunStatus;
 use std::collections::BTreeMap;
 

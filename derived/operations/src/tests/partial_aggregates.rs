@@ -8,7 +8,7 @@ use common::time::Micros;
 use common::value::{Value, ValueType};
 use protocol::rpc::master::Command;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::HashMap;
 
 /// Each query with what tablets group its rows by.

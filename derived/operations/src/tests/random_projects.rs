@@ -21,7 +21,7 @@ use protocol::environment::split;
 use query::distributed::Tasks;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use runner::publish::gates;
 use runner::publish::gates::Step;
 use runner::report::string_enums::TableState;

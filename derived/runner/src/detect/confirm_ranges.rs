@@ -38,7 +38,7 @@ impl CandidateRanges {
     pub fn of(artifact: &Artifact, input: &Input, reported: &RangeSet, reader: &ReaderState) -> Option<Self> {
         let reached = artifact.dirty(input, reported);
         let read = |&(start, end): &(Micros, Micros)| {
-            let ends = Some((start, end)).filter(|_| start != Micros::MIN && end != Micros::MAX);
+            let ends = (start != Micros::MIN && end != Micros::MAX).then_some((start, end));
             artifact.reads(input, ends).map_or((Micros::MIN, Micros::MAX), |times| (times.start, times.end))
         };
         let at_stake = reached.intersect(&reader.at_rest.union(&reader.closed));

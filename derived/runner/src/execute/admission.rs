@@ -181,7 +181,7 @@ impl Arrivals {
 mod tests {
     use super::*;
     use rand::rngs::StdRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     const STEP: Duration = Duration::from_millis(100);
     const NEW: Occupant = Occupant { age: Duration::ZERO, has_begun: true, slice: BASE_SLICE, is_large: false, follows_stream: false };

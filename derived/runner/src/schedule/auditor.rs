@@ -135,7 +135,7 @@ impl Auditor {
                 changed.push(name.clone());
             }
             let expected = catalog.record(&AuditRecord::key(table.id)).map_or(0, |record| record.version);
-            if let Some(record) = if is_outdated { Some(&new).filter(|_| is_empty) } else { tested.unsaved.as_ref() } {
+            if let Some(record) = if is_outdated { is_empty.then_some(&new) } else { tested.unsaved.as_ref() } {
                 writes.extend(RecordWrite::put(AuditRecord::key(table.id), record).ok().map(|write| write.if_version(expected)));
             } else if short_audits < MAX_AUDITS && tested.may_start(new.overlaps_run || has_runs(&name), clock) {
                 new.overlaps_run |= has_runs(&name);

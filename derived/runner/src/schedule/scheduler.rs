@@ -206,7 +206,7 @@ impl Scheduler {
         self.persist_schedules(&tick, &ended, all).await;
         if all {
             self.decided_all = clock;
-            let loads = Some(self.recent_runs.loads(clock)).filter(|_| self.executor.cluster.can_run());
+            let loads = self.executor.cluster.can_run().then_some(self.recent_runs.loads(clock));
             self.shared.exchange.send(self.peers.outgoing(&tick.catalog, &self.last, loads));
             self.persist_progress(&tick).await;
             self.watch_for(&tick);

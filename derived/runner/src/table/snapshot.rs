@@ -36,13 +36,11 @@ pub struct TargetSnapshot<'a> {
 
 impl TargetSnapshot<'_> {
     /// Its visible rows in key order; of a table with windows, at least those that lie in `windows`.
-    #[must_use]
     pub fn rows(&self, windows: Option<(&OutputWindow, &RangeSet)>) -> Rows {
         self.rows_in(vec![self.table.key_schema().data_range()], windows)
     }
 
     /// As [`Self::rows`], within sorted key ranges.
-    #[must_use]
     pub fn rows_in(&self, ranges: Vec<KeyRange>, windows: Option<(&OutputWindow, &RangeSet)>) -> Rows {
         if ranges.is_empty() {
             return stream::empty().boxed();
@@ -59,7 +57,6 @@ impl TargetSnapshot<'_> {
     }
 
     /// Its visible rows of these keys, in key order.
-    #[must_use]
     pub fn rows_of(&self, keys: &BTreeSet<Bytes>) -> Rows {
         if keys.is_empty() {
             return stream::empty().boxed();

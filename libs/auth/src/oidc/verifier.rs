@@ -4,6 +4,7 @@ use super::claims::ClaimMapping;
 use super::keys::KeyCache;
 use super::provider::secure_url;
 use super::relay::Relay;
+use super::signatures;
 use crate::identity::Identity;
 use crate::secret::TokenHash;
 use base64::Engine;
@@ -51,6 +52,7 @@ impl Verifier {
         }
         let client = config.oidc_client_id.clone().zip(config.oidc_client_secret_file.as_deref());
         let relay = client.map(|(id, secret_file)| Relay::new(keys.clone(), id, secret_file)).transpose()?;
+        signatures::install();
         Ok(Some(Self { keys, audiences, mapping, relay }))
     }
 

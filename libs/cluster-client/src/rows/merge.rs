@@ -44,7 +44,6 @@ impl MergeInput {
 }
 
 /// The rows of reads that each give them in this order, all in this order.
-#[must_use]
 pub fn merged(mut parts: Vec<Rows>, order: Order) -> Rows {
     if parts.len() == 1 {
         return parts.remove(0);

@@ -6,7 +6,7 @@ use chrono::{DateTime, FixedOffset};
 use common::time::Micros;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use std::io::Cursor;
 

@@ -8,7 +8,7 @@ use crate::telemetry::recorder::MAX_HISTORY_BYTES;
 use common::ids::TableId;
 use protocol::rpc::master::telemetry::{HexKey, HotKey, KeyBucket, ServerTelemetry, TabletHeat};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::sync::Arc;
 
 /// `count` tablets of `tables` tables, each with one bucket and one hot key of `length` bytes.

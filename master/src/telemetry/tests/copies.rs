@@ -5,7 +5,7 @@ use crate::telemetry::heat::MAX_HEAT_BYTES;
 use crate::telemetry::recorder::EXPORT_BYTES;
 use common::ids::{Incarnation, ServerId};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::Value;
 
 /// Copies until the follower is up to date. Returns the size of each reply.

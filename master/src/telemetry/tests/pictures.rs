@@ -7,7 +7,7 @@ use protocol::rpc::master::telemetry::{
     Activity, GatewayReport, HeatQuery, HotKey, HotKeyQuery, HotKeyView, Latency, Metric, RequestStats, TabletHeat,
 };
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::time::Duration;
 
 fn hot_keys(node: &Node, metric: Metric) -> Vec<HotKeyView> {

@@ -105,7 +105,7 @@ impl<'a> Returning<'a> {
     fn carry(&mut self, text: &str, tokens: &[Token<'_>]) -> String {
         let (mut out, mut copied, mut at) = (String::new(), 0, 0);
         while at < tokens.len() {
-            let parts = tokens[at + 1..].chunks_exact(2).take_while(|pair| pair[0].is(".") && pair[1].name().is_some()).count();
+            let parts = tokens[at + 1..].as_chunks::<2>().0.iter().take_while(|pair| pair[0].is(".") && pair[1].name().is_some()).count();
             let (path, first, last) = (&tokens[at..=at + 2 * parts], tokens[at], tokens[at + 2 * parts]);
             let is_column =
                 (at == 0 || !tokens[at - 1].is("::")) && tokens.get(at + path.len()).is_none_or(|next| !next.is("(") && !next.is("."));

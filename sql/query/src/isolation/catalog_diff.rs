@@ -75,7 +75,7 @@ mod tests {
     use common::time::Micros;
     use protocol::catalog::Definition;
     use rand::rngs::StdRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     /// Adds, changes or removes one table, with its tablet and its definition.
     fn mutate(catalog: &Catalog, random: &mut StdRng) -> Catalog {

@@ -74,7 +74,7 @@ impl PlanCache {
         let bytes = bytes + key.statement.len() + key.values.iter().flatten().map(ScalarValue::size).sum::<usize>();
         let mut entries = self.0.lock();
         entries.by_key.take_if(|(limit, _)| *limit != max_bytes);
-        let (_, cache) = entries.by_key.get_or_insert_with(|| (max_bytes, Cache::with_weighter(MAX_ENTRIES, max_bytes as u64, ByBytes)));
+        let (_, cache) = entries.by_key.get_or_insert_with(|| (max_bytes, Cache::with_weighter(max_bytes as u64, ByBytes)));
         match bytes <= max_bytes / ENTRY_DIVISOR {
             true => cache.insert(key, Entry { value: Arc::new(value), bytes: bytes.max(max_bytes / MAX_ENTRIES) }),
             false => drop(cache.remove(&key)),

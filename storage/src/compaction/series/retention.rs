@@ -75,8 +75,8 @@ impl SampleRetention {
             let fragment = deleted.get(deleted.partition_point(|(times, _)| times.max < time)).filter(|(times, _)| times.min <= time);
             let covers = fragment.map_or(&[][..], |(_, at)| &self.fragments[*at].1);
             let mut replaced_at = Seq::MAX;
-            for at in start..start + run.len() {
-                let seq = Seq(versions.seqs[at]);
+            for (at, seq) in (start..).zip(&versions.seqs[start..start + run.len()]) {
+                let seq = Seq(*seq);
                 let hiding = &covers[covers.partition_point(|cover| *cover <= seq)..];
                 if self.points.separate(seq, hiding.first().map_or(replaced_at, |cover| replaced_at.min(*cover))) {
                     self.needed.extend(hiding);

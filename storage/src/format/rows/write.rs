@@ -159,7 +159,7 @@ impl RowsBuilder {
         let own = |c: &StoredCell| c.timestamp != base || c.kind != CellKind::Value;
         let mixed = row.cells.iter().any(own);
         let flags = if mixed { MIXED } else { 0 } | if row.deletes.is_empty() { 0 } else { DELETES };
-        self.begin(&row.key, Some(base).filter(|_| given != Some(base)), flags | (row.cells.len() as u64) << COUNT_SHIFT);
+        self.begin(&row.key, (given != Some(base)).then_some(base), flags | (row.cells.len() as u64) << COUNT_SHIFT);
         if !row.deletes.is_empty() {
             put_u64(&mut self.data, row.deletes.len() as u64);
             row.deletes.iter().for_each(|d| put_delete(&mut self.data, d));

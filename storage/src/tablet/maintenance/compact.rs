@@ -50,7 +50,7 @@ impl Inner {
     pub(crate) fn compact_in_background(self: &Arc<Self>) {
         let most = self.shared.config.compaction.concurrent.max(1);
         let begin = |running: usize| (running < most).then_some(running + 1);
-        if self.compactors.fetch_update(Ordering::AcqRel, Ordering::Acquire, begin).is_err() {
+        if self.compactors.try_update(Ordering::AcqRel, Ordering::Acquire, begin).is_err() {
             return;
         }
         let this = self.clone();

@@ -12,7 +12,7 @@ use common::threads::Threads;
 use common::time::Micros;
 use common::value::Value;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::json;
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 use crate::policies::shop::{Files, ORDERS, Shop, load, query, rows};
 use crate::support::short_or_long;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Map, Value, json};
 
 const SOURCE: &str = "name: shop.mixed

@@ -6,7 +6,7 @@ use arrow::array::{
 };
 use common::time::{DAY_MICROS, Micros};
 use common::value::{Value, ValueType};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use std::sync::Arc;
@@ -69,7 +69,7 @@ impl Generator {
     /// Between `least` and `most` distinct items, in random order.
     pub fn some<T: Clone>(&mut self, items: &[T], least: usize, most: usize) -> Vec<T> {
         let count = self.rng.random_range(least..=most);
-        items.choose_multiple(&mut self.rng, count).cloned().collect()
+        items.sample(&mut self.rng, count).cloned().collect()
     }
 
     pub fn chance(&mut self, probability: f64) -> bool {

@@ -1,6 +1,6 @@
 use super::*;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 fn exponential(schema: i32, zero_threshold: f64) -> Histogram {
     Histogram { schema, zero_threshold, ..Histogram::default() }

@@ -9,7 +9,7 @@ use crate::time::{MINUTE, SECOND};
 use crate::*;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use series_model::{HOUR, Rollup, STALE_NAN, Series, hour_start, labels, matches_all};
 

@@ -7,7 +7,7 @@ use crate::tests::harness::{World, size};
 use query::distributed::Tasks;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::num::NonZeroUsize;
 
 const USERS: usize = 6;

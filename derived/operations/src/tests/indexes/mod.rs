@@ -12,7 +12,7 @@ use common::value::Value;
 use futures::TryStreamExt;
 use protocol::rpc::master::{Command, Procedure};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

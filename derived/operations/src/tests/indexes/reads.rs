@@ -18,7 +18,7 @@ use query::keyed::{KeyedReader, Path};
 use query::{ROWS_EXAMINED, SqlVersion};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::json;
 use std::collections::HashMap;
 use std::num::NonZeroUsize;

@@ -6,7 +6,7 @@ use crate::tests::harness::{DEADLINE, World, size};
 use common::row::{Mutation, RowMutation};
 use common::time::Micros;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::time::Duration;
 
 const SECOND: i64 = 1_000_000;

@@ -170,7 +170,7 @@ async fn under_steady_writes_a_gateway_follows_the_runs_of_another() {
     world.fresh().await;
     settled(&other, "test.picky").await;
     let writes = async {
-        for id in 1.. {
+        for id in 1..1_000_000 {
             world.put(&[event(0, id, 1)]).await;
             tokio::time::sleep(Duration::from_millis(5)).await;
         }

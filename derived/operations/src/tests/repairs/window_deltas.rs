@@ -5,7 +5,7 @@ use crate::tests::harness::{BEGIN, Event, HOUR, World, size};
 use common::ids::RunId;
 use protocol::catalog::MIN_DELTA_ROWS;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
 
 const DAILY: &str = "window: {every: day}\ntime_column: day\neager: true";

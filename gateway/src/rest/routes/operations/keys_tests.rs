@@ -10,7 +10,7 @@ use common::time::Micros;
 use common::value::{Value, ValueType};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 

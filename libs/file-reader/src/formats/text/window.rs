@@ -135,7 +135,7 @@ impl Table {
         let kind = if self.quoted_nulls { Kind::Bare } else { Kind::Quoted };
         let (mut end, mut has_doubled_quotes) = (start, false);
         loop {
-            end += find_any([b'"', b'\n', b'\r'], &bytes[end..]);
+            end += find_any(*b"\"\n\r", &bytes[end..]);
             match bytes[end..] {
                 [b'"', b'"', ..] => (end, has_doubled_quotes) = (end + 2, true),
                 [b'"', _, ..] => return Some(Span { start: start as u32, end: end as u32, kind, has_doubled_quotes }),
