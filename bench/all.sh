@@ -66,7 +66,7 @@ authenticate() {
 
 # The newest DuckDB and DataFusion when the folder was first used.
 peers() {
-  [ -f "$out/peers/installed" ] || python3 -m venv "$out/peers"
+  virtual_environment "$out/peers"
   PATH="$out/peers/bin:$PATH"
   if [ ! -f "$out/peers/installed" ]; then
     pip install --quiet --requirement bench/requirements.txt >&2
@@ -97,7 +97,7 @@ store() {
 
 checker() { go build -C bench/faults/checker -o "$out/checker" .; }
 
-# Another release on the PATH is not used: Debian's is years older. Later releases need Go 1.27.
+# Another release on the PATH is not used: Debian's is years older.
 victoria() {
   local module=github.com/VictoriaMetrics/VictoriaMetrics version=v1.151.0
   local prefix="$tools/victoria-metrics-$version"

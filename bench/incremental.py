@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures the incremental maintenance of plain SQL, and checks every answer against DuckDB. Exits with 1 if a target is missed.
 
-Needs Linux, and `duckdb==1.1.3` from PyPI. The defaults are the sizes for which the targets are set.
+Needs Linux, and `duckdb-extension-tpch` from PyPI. The defaults are the sizes for which the targets are set.
 """
 
 import argparse

@@ -163,11 +163,11 @@ def run_stele(binary: Path, query: Query | None, batches: list[Batch], rate: int
         return result
 
 
-def install_flink() -> Path:
-    """Returns the folder of Flink's libraries, in the cache of the test tools."""
-    script = f'source .ci/tools.sh && pip_packages flink apache-flink-libraries=={FLINK_VERSION} >&2 && echo "$tools/flink"'
-    prefix = subprocess.check_output(["bash", "-c", script], cwd=FILES.parents[1], text=True).strip()
-    return next(Path(prefix).glob("lib/*/site-packages/pyflink/lib"))
+def install_flink() -> tuple[Path, Path]:
+    """Returns the folders of Flink's libraries and of its JDK's programs, in the cache of the test tools."""
+    script = f'source .ci/tools.sh && pip_packages flink apache-flink-libraries=={FLINK_VERSION} >&2 && echo "$tools/flink" && java_17'
+    prefix, jdk = subprocess.check_output(["bash", "-c", script], cwd=FILES.parents[1], text=True).splitlines()
+    return next(Path(prefix).glob("lib/*/site-packages/pyflink/lib")), Path(jdk)
 
 
 def flink_schema() -> dict[str, object]:
@@ -198,8 +198,9 @@ class Flink:
 
     def __init__(self, stack: ExitStack) -> None:
         self.stack, self.folder, port = stack, stack.enter_context(scratch()), free_port()
-        self.rest, self.classpath = Rest(f"127.0.0.1:{port}"), f"{install_flink()}/*:{self.folder}"
-        subprocess.run(["javac", "-proc:none", "-cp", self.classpath, "-d", self.folder, FILES / "Client.java"], check=True)
+        libraries, self.jdk = install_flink()
+        self.rest, self.classpath = Rest(f"127.0.0.1:{port}"), f"{libraries}/*:{self.folder}"
+        subprocess.run([self.jdk / "javac", "-proc:none", "-cp", self.classpath, "-d", self.folder, FILES / "Client.java"], check=True)
         settings = f"rest.port: {port}\njobmanager.rpc.port: {free_port()}\nexecution.checkpointing.dir: {self.folder.as_uri()}/state\n"
         (self.folder / "config.yaml").write_text((FILES / "config.yaml").read_text() + settings)
         self.listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
@@ -218,7 +219,7 @@ class Flink:
         opens = [f"--add-opens=java.base/java.{package}=ALL-UNNAMED" for package in ("lang", "net", "nio", "time", "util")]
         # A compiler thread that exits would take its CPU time out of `jit_cpu_seconds`.
         options = ["-Xmx2g", "-XX:+UseParallelGC", "-XX:-UseDynamicNumberOfCompilerThreads", f"-Djava.io.tmpdir={self.folder}"]
-        command = ["java", *opens, *options, "-cp", self.classpath, *arguments]
+        command = [str(self.jdk / "java"), *opens, *options, "-cp", self.classpath, *arguments]
         variables = {"FLINK_CONF_DIR": str(self.folder)}
         return self.stack.enter_context(Server(command, self.folder / f"{name}.log", variables=variables, cwd=self.folder))
 

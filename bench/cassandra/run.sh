@@ -16,4 +16,7 @@ for side in server client; do
   mvn --batch-mode --quiet --file "$here/pom.xml" --activate-profiles "$side" \
     dependency:build-classpath -Dmdep.outputFile="$work/$side.classpath"
 done
-java -cp "$(cat "$work/client.classpath")" "$here/Compare.java" "$stele" "$work" "$@"
+# shellcheck source=.ci/tools.sh
+source "$here/../../.ci/tools.sh"
+programs=$(java_17)
+"$programs/java" -cp "$(cat "$work/client.classpath")" "$here/Compare.java" "$stele" "$work" "$@"

@@ -118,7 +118,7 @@ def qualify(sql: str) -> str:
 
 
 def load_generator(connection: duckdb.DuckDBPyConnection, name: str) -> None:
-    """Loads DuckDB's extension from its package on PyPI. Old releases of DuckDB have `tpch` built in. Nothing is downloaded."""
+    """Loads DuckDB's extension from its package on PyPI. Nothing is downloaded."""
     package = importlib.util.find_spec(f"duckdb_extension_{name}")
     files = Path(package.origin).parent.glob(f"extensions/v{duckdb.__version__}/*") if package and package.origin else []
     try:

@@ -20,7 +20,7 @@ lint_java() {
   java -jar "$prefix/target/dependency/google-java-format-all-deps.jar" "${options[@]}" "${sources[@]}"
   if [ "$mode" = --compile ]; then
     # The tests also call deprecated methods, as existing applications do.
-    javac -encoding UTF-8 -proc:none -Xlint:all,-classfile,-deprecation,-path -Werror -cp "$(<"$prefix/classpath")" -d "$prefix/classes" "${sources[@]}"
+    javac --release 25 -proc:none -Xlint:all,-classfile,-deprecation,-path -Werror -cp "$(<"$prefix/classpath")" -d "$prefix/classes" "${sources[@]}"
   fi
 }
 
@@ -32,5 +32,5 @@ lint_node() {
 }
 
 if command -v go >/dev/null; then lint_go; else echo "SKIPPED the checks of tests/clients/go: they need Go"; fi
-if command -v mvn >/dev/null; then lint_java; else echo "SKIPPED the checks of tests/clients/java: they need Maven and JDK 17"; fi
+if command -v mvn >/dev/null; then lint_java; else echo "SKIPPED the checks of tests/clients/java: they need Maven and JDK 25"; fi
 if command -v npm >/dev/null; then lint_node; else echo "SKIPPED the checks of tests/clients/node: they need npm"; fi

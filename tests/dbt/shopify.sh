@@ -29,7 +29,6 @@ snapshots:
   - {name: customer_history, relation: "ref('stg_shopify__customer')", config: {unique_key: customer_id, strategy: check, check_cols: all}}
   - {name: order_history, relation: "ref('stg_shopify__order')", config: {unique_key: order_id, strategy: timestamp, updated_at: updated_timestamp}}
 END
-if [ ! -x "$tools/dbt/bin/pip" ]; then python3 -m venv "$tools/dbt"; fi
-"$tools/dbt/bin/pip" install --quiet --no-compile --requirement tests/dbt/adapter/requirements.txt
-exec "$tools/dbt/bin/python" tests/dbt/adapter/compare_postgres.py "$binary" "$project" --unmodified --schema shopify_integration_tests \
+dbt="$(dbt_environment)"
+exec "$dbt/bin/python" tests/dbt/adapter/compare_postgres.py "$binary" "$project" --unmodified --schema shopify_integration_tests \
     --ignore dbt_scd_id dbt_updated_at dbt_valid_from

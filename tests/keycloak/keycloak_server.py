@@ -15,7 +15,7 @@ from harness.server import Server, free_port
 from support import ROOT
 from support.programs import run
 
-VERSION = "26.4.7"
+VERSION = "26.7.3"
 INSTALL = f"""source .ci/tools.sh
 archive="$tools/keycloak/keycloak-quarkus-dist-{VERSION}.tar.gz"
 if [ ! -f "$archive" ]; then

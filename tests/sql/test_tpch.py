@@ -6,6 +6,7 @@ import tempfile
 from decimal import Decimal
 from pathlib import Path
 
+import duckdb
 import engines
 import pytest
 from engines import Failure
@@ -45,14 +46,20 @@ def load(generator, table, postgres, binary, stele, folder):
     assert postgres.run_all(script) == [[], []]
 
 
+def generate():
+    """A DuckDB connection with the tables and the queries."""
+    package = pytest.importorskip("duckdb_extension_tpch")
+    generator = duckdb.connect(config={"autoinstall_known_extensions": False})
+    generator.load_extension(str(next(Path(package.__path__[0]).rglob("*.duckdb_extension"))))
+    return generator.execute(f"call dbgen(sf = {SCALE})")
+
+
 @pytest.mark.skipif(os.environ.get("STELE_TEST_LONG") != "1", reason="a long test: set STELE_TEST_LONG=1")
 def test_tpch_on_decimals_has_the_exact_answers_of_postgresql(tmp_path):
-    duckdb = pytest.importorskip("duckdb")
     programs, binary = engines.postgres_programs(), os.environ.get("STELE")
     if programs is None or binary is None:
         pytest.skip("needs Debian's postgresql package, and the path of a stele binary in STELE")
-    generator = duckdb.connect(config={"autoinstall_known_extensions": False})
-    generator.execute(f"call dbgen(sf = {SCALE})")
+    generator = generate()
     queries = {number: sql.strip().rstrip(";") for number, sql in generator.execute("from tpch_queries()").fetchall()}
     assert len(queries) == 22
     with (

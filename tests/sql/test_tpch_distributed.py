@@ -12,7 +12,7 @@ from threading import Event
 import engines
 import pytest
 from engines import Failure
-from test_tpch import KEYS, SCALE
+from test_tpch import KEYS, generate
 
 SERVERS = 3
 KILLS = 4
@@ -79,12 +79,10 @@ class Tpch:
 
 @pytest.fixture(scope="module")
 def tpch(tmp_path_factory):
-    duckdb = pytest.importorskip("duckdb")
     if "STELE" not in os.environ:
         pytest.skip("needs the path of a stele binary in STELE")
     binary, folder = Path(os.environ["STELE"]).resolve(), tmp_path_factory.mktemp("cluster")
-    generator = duckdb.connect(config={"autoinstall_known_extensions": False})
-    generator.execute(f"call dbgen(sf = {SCALE})")
+    generator = generate()
     with engines.stele_cluster(binary, folder, SERVERS) as stele:
         stele.wait_for_stage_workers(SERVERS)
         loaded = Tpch(binary, stele, folder, generator)

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 /// What is installed.
 const PACKAGE: &str = "azurite";
-const VERSION: &str = "3.35.0";
+const VERSION: &str = "3.38.0";
 
 /// Makes a container, as Azure has it: signed with the account's key, which all Azurites share.
 const MAKE_CONTAINER: &str = r#"

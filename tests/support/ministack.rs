@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 /// What is installed.
 const PACKAGE: &str = "ministack";
-const VERSION: &str = "1.5.33";
+const VERSION: &str = "1.6.4";
 
 /// Killed when dropped.
 pub struct Ministack {

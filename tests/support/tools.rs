@@ -52,8 +52,8 @@ pub fn has(program: &str, test: &str) -> bool {
 /// The interpreter of the repository's scripts. Without one, `test` is reported as skipped.
 pub fn python(test: &str) -> Option<Command> {
     // Debian's python3-minimal lacks parts of the standard library.
-    let probe = "import http.client, ssl, sys, tarfile; sys.exit(sys.version_info < (3, 10))";
-    run(Command::new("python3").args(["-c", probe])).inspect_err(|_| skipped(test, "it needs Python 3.10 or later")).ok()?;
+    let probe = "import http.client, ssl, sys, tarfile; sys.exit(sys.version_info < (3, 14))";
+    run(Command::new("python3").args(["-c", probe])).inspect_err(|_| skipped(test, "it needs Python 3.14 or later")).ok()?;
     let mut python = Command::new("python3");
     python.arg("-B");
     Some(python)

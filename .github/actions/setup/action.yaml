@@ -12,16 +12,22 @@ runs:
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
         rustup component add clippy rustfmt
         source .ci/tools.sh
-        debian_packages python3-dev python3-venv default-jdk-headless maven procps iproute2 zstd
+        debian_packages procps iproute2 zstd
     - uses: mamba-org/setup-micromamba@v2
       with:
         init-shell: none
+    # Debian 12 has older versions of these.
+    - shell: bash
+      run: |
+        source .ci/tools.sh
+        conda_packages languages "python=$(<.python-version)" pip openjdk=25 maven
+        echo "$tools/languages/bin" >>"$GITHUB_PATH"
     - uses: actions/setup-node@v4
       with:
-        node-version: 20
+        node-version: 26
     - uses: actions/setup-go@v5
       with:
-        go-version: stable
+        go-version: '1.27'
         cache: false
     - uses: actions/cache@v4
       with:

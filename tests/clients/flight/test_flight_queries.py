@@ -278,7 +278,7 @@ def test_docs(stele: Stele, heading: str) -> None:
 
 @pytest.mark.long
 def test_jdbc(stele: Stele) -> None:
-    env = {"JDK_JAVA_OPTIONS": "--add-opens=java.base/java.nio=ALL-UNNAMED"}
+    env = {"JDK_JAVA_OPTIONS": "--add-opens=java.base/java.nio=ALL-UNNAMED --sun-misc-unsafe-memory-access=allow"}
     run_examples(stele, "guides/flight-sql.md", "JDBC", env=env)
     stele.rest.post("/v1/tables", {"name": "flight.scratch"})
     assert java("FlightScenario.java", stele.address, env=env).splitlines() == [

@@ -10,7 +10,7 @@
     <dependency>
       <groupId>com.google.cloud</groupId>
       <artifactId>google-cloud-bigtable</artifactId>
-      <version>2.83.0</version>
+      <version>2.84.0</version>
     </dependency>
     <dependency>
       <groupId>org.postgresql</groupId>
@@ -20,12 +20,12 @@
     <dependency>
       <groupId>org.apache.arrow</groupId>
       <artifactId>flight-sql-jdbc-driver</artifactId>
-      <version>18.3.0</version>
+      <version>19.0.0</version>
     </dependency>
   </dependencies>
 
   <properties>
-    <artifact>com.google.googlejavaformat:google-java-format:1.28.0:jar:all-deps</artifact>
+    <artifact>com.google.googlejavaformat:google-java-format:2.0.0:jar:all-deps</artifact>
     <mdep.stripVersion>true</mdep.stripVersion>
     <mdep.outputFile>classpath</mdep.outputFile>
   </properties>

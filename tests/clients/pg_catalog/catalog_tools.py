@@ -2,7 +2,6 @@
 
 import functools
 import os
-import sys
 from pathlib import Path
 
 from support import ROOT
@@ -24,10 +23,9 @@ def old_jdbc_driver() -> Path:
 
 @functools.cache
 def superset_python() -> Path:
-    """Superset needs its own environment, because it requires SQLAlchemy 1.4."""
-    folder = Path(os.environ["STELE_TEST_TOOLS"]) / "clients/superset"
-    if not folder.exists():
-        run(sys.executable, "-m", "venv", folder)
+    """Superset needs its own environment, because it requires SQLAlchemy 1.4 and an older Python."""
+    _install("conda_packages superset python=3.11 pip >&2")
+    folder = Path(os.environ["STELE_TEST_TOOLS"]) / "superset"
     requirements = Path(__file__).with_name("superset-requirements.txt")
     run(folder / "bin/python", "-m", "pip", "install", "--quiet", "--no-compile", "--requirement", requirements, env=os.environ)
     return folder / "bin/python"

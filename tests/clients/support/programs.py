@@ -40,7 +40,7 @@ def installed(kind: str) -> Path:
 
 def java(source: str | Path, *arguments: str, env: Variables = None, stdin: str = "") -> str:
     """Runs a single source file. A relative path starts at tests/clients/java."""
-    options = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dfile.encoding=UTF-8", "-cp", (installed("java") / "classpath").read_text()]
+    options = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", (installed("java") / "classpath").read_text()]
     return run("java", *options, ROOT / "tests/clients/java" / source, *arguments, env=env, stdin=stdin)
 
 

@@ -82,7 +82,7 @@ def command(folder: Path) -> list[str]:
     options = ["-Xmx768m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", f"-javaagent:{agent}", "-cp", class_path]
     options += [f"-D{name}={value}" for name, value in properties.items()]
     options += [f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in OPENED_PACKAGES.split()]
-    return ["java", *options, "org.apache.cassandra.service.CassandraDaemon"]
+    return [f"{install("micromamba", "java_17")}/java", *options, "org.apache.cassandra.service.CassandraDaemon"]
 
 
 class CassandraServer(Daemon):

@@ -5,10 +5,8 @@ STELE_TEST_BINARY="$(realpath "$1")"
 cd "$(dirname "$0")/../../.."
 # shellcheck source=.ci/tools.sh
 source .ci/tools.sh
-export STELE_TEST_BINARY PYTHONPYCACHEPREFIX="$tools/dbt/pycache"
+dbt="$(dbt_environment)"
+export STELE_TEST_BINARY PYTHONPYCACHEPREFIX="$dbt/pycache"
 unset PYTHONDONTWRITEBYTECODE
-# dbt pins many packages, so it has its own environment.
-if [ ! -x "$tools/dbt/bin/pip" ]; then python3 -m venv "$tools/dbt"; fi
-"$tools/dbt/bin/pip" install --quiet --no-compile --requirement tests/dbt/adapter/requirements.txt ./sql/dbt-stele
 cd tests/dbt/adapter
-exec "$tools/dbt/bin/python" -m pytest "${@:2}"
+exec "$dbt/bin/python" -m pytest "${@:2}"

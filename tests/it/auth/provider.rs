@@ -7,7 +7,7 @@ use std::process::Command;
 use tempfile::NamedTempFile;
 
 const PACKAGE: &str = "oidc-provider";
-const VERSION: &str = "9.16.1";
+const VERSION: &str = "9.17.0";
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/it/auth/provider.mjs");
 
 /// Killed when dropped.

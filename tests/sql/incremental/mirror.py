@@ -27,7 +27,7 @@ FORCED = {"incremental": [DELTA], "full": [WHOLE]}
 # The same for `refresh: auto`, by the value of STELE_TEST_REFRESH_PATH. Not every change can be traced to keys.
 AUTO = {"delta": [DELTA], "keys": [BY_KEY, BY_PREFIX, WHOLE], "whole": [WHOLE], "random": [DELTA, BY_KEY, BY_PREFIX, WHOLE]}
 BATCH_ROWS = 5000
-# The default ASOF operator of DuckDB 1.1 matches some rows with a null time or key.
+# DuckDB's default ASOF operator matches some rows with a null time or key.
 DUCKDB_SETTINGS = "pragma disable_optimizer; set debug_asof_iejoin = true"
 # Engines round averages differently.
 DIGITS = 9
@@ -116,7 +116,8 @@ class Mirror:
         spec = {"name": f"{self.name}.{name}", "key": key, "columns": columns, "undeclared": "none", **options}
         table = self.tables[name] = Table(spec)
         derived.apply(self.rest, [], [spec])
-        self._duckdb.execute(f"create table {self.name}.{name} ({', '.join(f'{column} {kind}' for column, kind in table.types.items())})")
+        declared = ", ".join(f'"{column}" {kind}' for column, kind in table.types.items())
+        self._duckdb.execute(f"create table {self.name}.{name} ({declared})")
 
     def write(self, name: str, rows: Iterable[Row] = (), deleted: Iterable[int] = ()) -> None:
         """Replaces and deletes rows, by `id`."""

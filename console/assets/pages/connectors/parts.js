@@ -22,7 +22,7 @@ const ACTIONS = {
  * @param {Connector} connector
  */
 export function actions(page, { kind, name, state, table_states: tables = [] }) {
-  const action = (/** @type {keyof ACTIONS} */ verb) => {
+  const action = (/** @type {keyof typeof ACTIONS} */ verb) => {
     const { label, text } = ACTIONS[verb];
     return actionButton(page, label, {
       title: `${label} the ${kind} ${name}`,
