@@ -6,6 +6,7 @@ use std::net::TcpStream;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 use testcontainers::bollard::Docker;
+use testcontainers::bollard::query_parameters::InspectImageOptions;
 use testcontainers::core::{ExecCommand, WaitFor};
 use testcontainers::runners::SyncRunner;
 use testcontainers::{Container, ContainerRequest, GenericImage, ImageExt};
@@ -81,7 +82,7 @@ fn image(variable: &str) -> Result<GenericImage, String> {
     runtime.block_on(async {
         let docker = Docker::connect_with_defaults().map_err(|e| format!("no Docker daemon: {e}"))?;
         docker.ping().await.map_err(|e| format!("no Docker daemon: {e}"))?;
-        docker.inspect_image(&reference, None).await.map_err(|e| format!("no image '{reference}': {e}"))?;
+        docker.inspect_image(&reference, None::<InspectImageOptions>).await.map_err(|e| format!("no image '{reference}': {e}"))?;
         Ok::<_, String>(GenericImage::new(name, tag))
     })
 }
