@@ -206,6 +206,7 @@ impl Scheduler {
         self.persist_schedules(&tick, &ended, all).await;
         if all {
             self.decided_all = clock;
+            // `loads` also forgets old runs, so it is called in any case.
             let loads = self.executor.cluster.can_run().then_some(self.recent_runs.loads(clock));
             self.shared.exchange.send(self.peers.outgoing(&tick.catalog, &self.last, loads));
             self.persist_progress(&tick).await;
