@@ -184,6 +184,50 @@ def test_rows_that_have_expired_on_arrival_are_reported(server, sql, tmp_path):
         assert code == 0 and f"hides the values of {rows // 2:,} row" in printed
 
 
+def test_a_write_warns_if_lifetime_totals_ignore_it(server, sql, tmp_path):
+    def warns(statement):
+        notices.clear()
+        sql.execute(statement)
+        return warning in str(notices)
+
+    notices, warning = [], "lifetime totals of public.fares ignore"
+    sql.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    # The retention ends at noon, so the rows of that evening remain in a frozen window.
+    now = int(time.time())
+    noon = (now // 86_400 - 10) * 86_400 + 43_200
+    evening, next_day = (time.strftime("%FT%TZ", time.gmtime(noon + hours * 3600)) for hours in (6, 24))
+    sql.execute(f"create table fares {COLUMNS} with (time_column = at, retention = '{now - noon} seconds')")
+    assert not warns(f"insert into fares values ('ann', '{evening}', 1)")
+    sql.execute("create materialized view fare_totals with (expired = keep) as select who, sum(cents) as cents from fares group by 1")
+    assert not warns(f"insert into fares values ('ann', '{next_day}', 10), ('ann', now(), 100)")
+    assert warns(f"insert into fares values ('ann', now(), 1000), ('bob', '{evening}', 1)")
+    assert warns(f"update fares set cents = 2 where at = '{evening}'")
+    assert not warns(f"update fares set cents = 20 where at = '{next_day}'")
+    with sql.cursor().copy("copy fares from stdin") as copy:
+        copy.write_row(["cy", evening, 1])
+    assert warning in str(notices)
+    assert refreshed(sql, "fare_totals") == [("ann", 1121)]
+
+    assert "warnings" not in server.rest.post("/v1/tables/public.fares/ingest", {"who": "dan", "at": next_day, "cents": 1})
+    assert warning in server.rest.post("/v1/tables/public.fares/ingest", {"who": "dan", "at": evening, "cents": 1})["warnings"][0]
+    # The larger file is a columnar load.
+    for rows in (2, 100_000):
+        (tmp_path / "fares.csv").write_text("who,at,cents\n" + "".join(f"u{n},{evening},1\n" for n in range(rows)))
+        code, printed = cli(server, "ingest", "public.fares", tmp_path / "fares.csv")
+        assert (code, printed.count(warning)) == (0, 1), printed
+    sql.execute("drop materialized view fare_totals")
+    assert not warns(f"insert into fares values ('eve', '{evening}', 1)")
+
+
+@pytest.mark.parametrize(("name", "key", "warns"), [("by_id", "id", True), ("by_time", "id, at", False)])
+def test_lifetime_totals_warn_of_a_time_column_outside_the_key(sql, name, key, warns):
+    notices = []
+    sql.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    sql.execute(f"create table {name} (id int, at timestamptz, who text, primary key ({key})) with (time_column = at, retention = '30 days')")
+    sql.execute(f"create materialized view {name}_totals with (expired = keep) as select who, count(*) as n from {name} group by 1")
+    assert ("add 'at' to the key" in str(notices)) == warns, notices
+
+
 def test_the_clock_moves_a_view_unless_it_is_only_copied(sql):
     notices = []
     sql.add_notice_handler(lambda notice: notices.append(notice.message_primary))
@@ -377,6 +421,32 @@ def test_lifetime_totals_warn_once_they_have_fallen_behind_the_retention(server,
     notices.clear()
     sql.execute("select * from brief_totals")
     assert not notices
+
+
+@pytest.mark.skipif(os.environ.get("STELE_TEST_LONG") != "1", reason="its windows of a second need an idle machine: set STELE_TEST_LONG=1")
+@pytest.mark.parametrize("how", ["stop", "kill"])
+def test_lifetime_totals_warn_of_a_late_row_that_expired_during_an_outage(tmp_path, how):
+    def connect():
+        return psycopg.connect(host="127.0.0.1", port=server.pg_port, user="stele", autocommit=True)
+
+    with processes.up(os.environ["STELE"], tmp_path, "--pg-listen=127.0.0.1:0") as server:
+        with connect() as sql:
+            for name in ("late", "timely"):
+                sql.execute(f"create table {name} {COLUMNS} with (time_column = at, retention = '200 seconds')")
+                sql.execute(f"create materialized view {name}_totals with (expired = keep) as select who, count(*) as n from {name} group by 1")
+                assert cli(server, "derived", "pause", f"public.{name}_totals")[0] == 0
+            sql.execute("insert into timely values ('ann', now(), 1)")
+            sql.execute("insert into late values ('ann', now() - interval '190 seconds', 1)")
+        getattr(server, how)()
+        time.sleep(15)
+        server.start()
+        processes.wait_until_ready(server)
+        notices = []
+        with connect() as sql:
+            sql.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+            for name, rows in ("timely", [("ann", 1)]), ("late", []):
+                assert cli(server, "derived", "resume", f"public.{name}_totals")[0] == 0
+                assert (refreshed(sql, f"{name}_totals"), "may lack rows" in str(notices)) == (rows, not rows), notices
 
 
 def test_a_renamed_input_with_a_longer_keep_does_not_discard_frozen_windows(server, sql):

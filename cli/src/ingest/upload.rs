@@ -18,6 +18,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use gateway::api::{Ingested, PackedLayout};
 use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use reqwest::{Body, Method, RequestBuilder};
+use std::collections::HashSet;
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio_stream::wrappers::ReceiverStream;
@@ -76,7 +77,7 @@ pub struct Summary {
 pub async fn upload(client: &Client, job: &Upload, batches: Batches, stored: impl Fn(u64) -> Result<()>) -> Result<Summary> {
     let lease = with_retries(|| IngestLease::open(client, &job.table)).await?;
     let progress = Progress::start(job.total, job.unit)?;
-    let mut summary = Summary::default();
+    let (mut summary, mut warned) = (Summary::default(), HashSet::new());
     let answers = ReceiverStream::new(load::join(batches.receiver, batches.load_bytes)).map(|load| async {
         let (load, mut answers) = (load?, Vec::new());
         let sending = Box::pin(send(client, job, &load, &mut answers));
@@ -95,6 +96,9 @@ pub async fn upload(client: &Client, job: &Upload, batches: Batches, stored: imp
         };
         for (batch, answer) in load.iter().zip(&answers) {
             summary.add(batch, answer, &progress);
+            for warning in answer.warnings.iter().filter(|&warning| warned.insert(warning.clone())) {
+                progress.say(&format!("warning: {warning}"));
+            }
             progress.update(batch.position, summary.stored, summary.bytes);
             if let Some(Err(e)) = job.rejects.as_ref().map(|rejects| rejects.add(batch, answer)) {
                 break 'loads Err(e);

@@ -152,10 +152,11 @@ impl Draft {
         let lifetime_totals::Totals { definition, parsed, counts } =
             lifetime_totals::rewrite(&self.definition, &self.parsed, planner, &input.table, self.totals_window.as_ref())
                 .map_err(|why| refused(&why))?;
-        let (artifact, tags) = Self { definition, parsed, ..self.clone() }.resolve(planner, known)?;
+        let (mut artifact, tags) = Self { definition, parsed, ..self.clone() }.resolve(planner, known)?;
         if !artifact.inputs.iter().all(|input| input.reach.is_bounded()) {
             return Err(refused(lifetime_totals::SHAPE));
         }
+        artifact.warnings.extend(lifetime_totals::movable_time_warning(&input.table).filter(|_| !input.derived));
         Ok((Artifact { counts, ..artifact }, tags))
     }
 

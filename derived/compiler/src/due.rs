@@ -17,6 +17,7 @@
 //! - `at_cut`: the inputs of a table at its cut.
 //! - `clock`: the clock and expiry as causes of runs.
 //! - `frozen`: windows whose input rows have expired.
+//! - `missed`: windows of lifetime totals that froze before a run had counted their rows.
 //! - `stretch`: skips over consecutive windows with the same state.
 //! - `group`: batches windows into runs.
 
@@ -26,6 +27,7 @@ mod decider;
 mod frozen;
 mod group;
 mod inputs;
+mod missed;
 mod stretch;
 mod table;
 
@@ -40,8 +42,9 @@ use std::sync::Arc;
 pub use at_cut::{AtCut, Loads};
 pub use clock::TableClock;
 pub use decider::Decider;
-pub use frozen::{expired_results, frozen, frozen_until, missed, returning_rows_warning, why_frozen};
+pub use frozen::{expired_results, frozen, frozen_until, returning_rows_warning, why_frozen};
 pub use inputs::{loader_watermark, watermark};
+pub use missed::{expired_changes, missed};
 
 /// Everything a decision depends on.
 #[derive(Clone, Copy, Debug)]

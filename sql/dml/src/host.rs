@@ -7,6 +7,7 @@ use cluster_client::{Cluster, Coordinator, TableWrites};
 use common::Result;
 use common::ids::TableId;
 use common::schema::{CopySource, Table};
+use common::time::Micros;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use futures::future::BoxFuture;
@@ -60,6 +61,9 @@ pub trait Host: Send + Sync {
 
     /// The warnings for a statement that deletes from a table.
     fn deletion_notices(&self, table: &Table) -> Vec<String>;
+
+    /// The warning for a statement that has written rows from the event time `earliest` on.
+    fn late_write_notice(&self, table: &Table, earliest: Micros) -> Option<String>;
 
     /// Requires unmasked access to these columns of all rows, and audits the read. `None` stands for all columns.
     fn authorize_read<'a>(&'a self, table: &'a Arc<Table>, columns: Option<&'a [String]>) -> BoxFuture<'a, Result<()>>;

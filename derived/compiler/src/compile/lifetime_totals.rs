@@ -71,6 +71,16 @@ pub(super) fn rewrite(
     Ok(Totals { definition, parsed: planner.read(&query.to_string(), true).map_err(|e| e.message)?, counts })
 }
 
+/// Warns of a time column outside the key. Rows then age from their write, so they can still change after their window has frozen.
+pub(super) fn movable_time_warning(input: &Table) -> Option<String> {
+    let time = input.time_column.as_deref().filter(|time| input.key_part(time).is_none())?;
+    Some(format!(
+        "'{time}' is not in the key of {}, so its rows can outlive their window. The totals ignore changes of a row whose '{time}' is \
+         older than the retention, and count it again if '{time}' becomes newer: add '{time}' to the key",
+        input.name
+    ))
+}
+
 fn query_of(sql: &str, planner: &Planner) -> Option<Box<Query>> {
     let Statement::Statement(statement) = parse_as_written(planner.session(), sql).ok()? else { return None };
     if let ast::Statement::Query(query) = *statement { Some(query) } else { None }

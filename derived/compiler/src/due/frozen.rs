@@ -3,10 +3,10 @@
 use super::TableClock;
 use crate::artifact::durations::retention;
 use crate::artifact::{Artifact, Input};
-use crate::definition::{Expired, OnChange};
+use crate::definition::OnChange;
 use common::schema::{Table, TableSpec};
 use common::time::Micros;
-use common::version::{RangeSet, VersionMap};
+use common::version::RangeSet;
 use protocol::catalog::{Catalog, Definition};
 use protocol::environment::{is_user_defined, split};
 use std::sync::Arc;
@@ -63,29 +63,6 @@ pub fn frozen_until(artifact: &Artifact, catalog: &Catalog, now: Micros) -> Micr
     frozen.ranges().first().filter(|range| Some(range.0) <= first).map_or(Micros::MIN, |range| range.1)
 }
 
-/// The windows in which lifetime totals may lack rows, because they froze while the table was behind.
-///
-/// `cursor` is the version that the table is about to reach of its input, and `pending` has the windows that changed up to it.
-#[must_use]
-pub fn missed(artifact: &Artifact, catalog: &Catalog, (cursor, pending): (&VersionMap, &RangeSet), now: Micros) -> RangeSet {
-    let find = || {
-        let windows = &artifact.window.as_ref().filter(|_| artifact.expired == Some(Expired::Keep))?.windows;
-        let definition = catalog.definition(&artifact.name)?;
-        let published = catalog.published(definition.table)?;
-        let followed = published.inputs.first().filter(|followed| !followed.cursor.is_empty())?;
-        // A table that keeps up publishes each window as it begins.
-        let newest = Micros(published.windows.ranges().last()?.1.0.saturating_sub(1));
-        let last_run = windows.floor(newest.max(published.published_at).max(definition.applied_at).min(now));
-        let frozen_at = |time| by_input(artifact, catalog, time).fold(RangeSet::empty(), |all, (_, frozen)| all.union(&frozen));
-        let frozen = frozen_at(now);
-        let changed = frozen.subtract(&frozen_at(windows.next(last_run))).intersect(&followed.dirty.union(pending));
-        // No change scan shows the rows that were written since, and have expired.
-        let unseen = if followed.cursor == *cursor { RangeSet::empty() } else { frozen.intersect(&RangeSet::of(last_run, Micros::MAX)) };
-        Some(windows.align_out(&changed.union(&unseen)))
-    };
-    find().unwrap_or_default()
-}
-
 /// Why some of `windows` are [`frozen`], for people: each reason names the setting that drops the rows, and comes with its windows.
 #[must_use]
 pub fn why_frozen(artifact: &Artifact, catalog: &Catalog, now: Micros, windows: &RangeSet) -> Vec<(String, RangeSet)> {
@@ -107,7 +84,7 @@ pub fn why_frozen(artifact: &Artifact, catalog: &Catalog, now: Micros, windows: 
 }
 
 /// Inputs that have dropped rows, and the windows that read such.
-fn by_input<'a>(artifact: &'a Artifact, catalog: &'a Catalog, now: Micros) -> impl Iterator<Item = (&'a Arc<Table>, RangeSet)> {
+pub(super) fn by_input<'a>(artifact: &'a Artifact, catalog: &'a Catalog, now: Micros) -> impl Iterator<Item = (&'a Arc<Table>, RangeSet)> {
     artifact.inputs.iter().filter_map(move |input| {
         let table = catalog.table(&input.name)?;
         Some((table, reading_before(artifact, catalog, input, oldest_row(artifact, table, now)?)?))
@@ -138,7 +115,7 @@ fn reading_before(artifact: &Artifact, catalog: &Catalog, input: &Input, oldest:
 }
 
 /// The time from which an input has all its rows; `None` if none expire.
-fn oldest_row(reader: &Artifact, input: &Table, now: Micros) -> Option<Micros> {
+pub(super) fn oldest_row(reader: &Artifact, input: &Table, now: Micros) -> Option<Micros> {
     if !input.is_metrics() {
         return Some(now.before(input.max_age_of(columns_read(reader, &input.name))?));
     }

@@ -388,6 +388,23 @@ fn lifetime_totals_miss_only_the_changes_that_froze_while_they_were_behind() {
 }
 
 #[test]
+fn late_rows_that_expired_while_lifetime_totals_were_behind_count_as_changes() {
+    let mut w = world(&[("a", "select user_id, count(*) as n from raw.events group by 1", "expired: keep")]);
+    w.keep_events(4 * 86_400);
+    w.pause("a");
+    let followed = FollowedInput { input: EVENTS_ID, cursor: VersionMap::whole(Seq(1)), dirty: RangeSet::empty() };
+    w.publish("a", days(1, 11), days(1, 10)).inputs = vec![followed];
+    let expired_at = |now, reported: Option<RangeSet>| expired_changes(&w.artifacts["g.a"], &w.catalog, reported.as_ref(), at(now));
+    assert_eq!(expired_at("2026-01-10T12:00:00Z", Some(days(2, 11))), RangeSet::empty(), "the table is current");
+    assert_eq!(expired_at("2026-01-11T00:00:05Z", Some(days(2, 11))), RangeSet::empty(), "its next window has just begun");
+    assert_eq!(expired_at("2026-01-11T06:00:00Z", Some(days(2, 11))), RangeSet::of(at("2026-01-07"), at("2026-01-07T06:00:00Z")));
+    assert_eq!(expired_at("2026-01-11T06:00:00Z", None), RangeSet::empty());
+    assert_eq!(expired_at("2026-01-13T12:00:00Z", Some(days(8, 9))), days(8, 9));
+    assert_eq!(expired_at("2026-01-13T12:00:00Z", Some(days(10, 11))), RangeSet::empty(), "a scan shows rows that remain");
+    assert_eq!(expired_at("2026-01-13T12:00:00Z", None), days(7, 9));
+}
+
+#[test]
 fn windows_that_read_what_an_input_no_longer_holds_are_frozen() {
     let mut w = daily();
     w.keep_events(3 * 86_400);

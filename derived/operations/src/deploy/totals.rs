@@ -3,20 +3,41 @@
 use super::readers;
 use common::schema::Table;
 use common::time::Micros;
+use common::version::RangeSet;
 use derived::definition::Expired;
 use derived::{Artifact, due};
 use protocol::catalog::Catalog;
-use protocol::environment::UNDO;
+use protocol::environment::{self, UNDO};
 use protocol::rpc::master::DdlChange;
 use query::authorization::Caller;
+use std::time::Duration;
 
-/// Whether a definition is of lifetime totals, and has published a window that is now frozen.
+/// The shortest window of lifetime totals. A newer row is in no frozen window.
+const MIN_WINDOW: Duration = Duration::from_secs(1);
+
+/// The published windows of lifetime totals that are now frozen. Other definitions have none.
+fn frozen_totals(artifact: &Artifact, catalog: &Catalog, now: Micros) -> RangeSet {
+    let table = catalog.table(&artifact.name).filter(|_| artifact.expired == Some(Expired::Keep));
+    let published = table.and_then(|table| catalog.published(table.id));
+    published.map(|published| due::frozen(artifact, catalog, now).intersect(&published.windows)).unwrap_or_default()
+}
+
 fn may_count_expired_rows(artifact: &Artifact, catalog: &Catalog, now: Micros) -> bool {
-    artifact.expired == Some(Expired::Keep)
-        && catalog
-            .table(&artifact.name)
-            .and_then(|table| catalog.published(table.id))
-            .is_some_and(|published| !due::frozen(artifact, catalog, now).intersect(&published.windows).is_empty())
+    !frozen_totals(artifact, catalog, now).is_empty()
+}
+
+/// The notice for a write to `table` that its totals in production do not count. `earliest` is the earliest event time of its rows.
+#[must_use]
+pub fn late_write_notice(catalog: &Catalog, table: &Table, earliest: Micros, now: Micros) -> Option<String> {
+    if earliest >= now.before(MIN_WINDOW) {
+        return None;
+    }
+    let ignores = |(name, reader): &(String, Artifact)| {
+        environment::of(name).is_empty() && frozen_totals(reader, catalog, now).meets(earliest, Micros::MAX)
+    };
+    readers::totals_of(catalog, &table.name).iter().any(ignores).then(|| {
+        format!("the lifetime totals of {} ignore a written row, because its window has begun to expire: check its time", table.name)
+    })
 }
 
 /// The notices for a delete from `table`.

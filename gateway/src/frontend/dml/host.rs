@@ -13,6 +13,7 @@ use cluster_client::{Cluster, Durability};
 use common::ids::TableId;
 use common::schema::temporary;
 use common::schema::{CopySource, Table};
+use common::time::Micros;
 use common::{Error, ErrorKind, Reason, Result};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::ScalarValue;
@@ -118,6 +119,10 @@ impl Host for SessionHost<'_> {
 
     fn deletion_notices(&self, table: &Table) -> Vec<String> {
         totals::deletion_notices(&self.cluster().catalog(), table, &self.caller(), self.cluster().clock().now())
+    }
+
+    fn late_write_notice(&self, table: &Table, earliest: Micros) -> Option<String> {
+        totals::late_write_notice(&self.cluster().catalog(), table, earliest, self.cluster().clock().now())
     }
 
     fn authorize_read<'a>(&'a self, table: &'a Arc<Table>, columns: Option<&'a [String]>) -> BoxFuture<'a, Result<()>> {

@@ -80,7 +80,7 @@ pub struct Ingested {
     #[serde(default)]
     #[schema(required = true)]
     pub bytes: u64,
-    /// Readings of the body that the client may not expect, such as a detected unit of time. Absent if there are none.
+    /// What the client may not expect, such as a detected unit of time, or rows that lifetime totals ignore. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -384,7 +384,7 @@ impl<'a> Ingest<'a> {
         if rows.is_empty() {
             return Ok(());
         }
-        self.done.count_packed(self.rows.table(), &rows, self.app.cluster.clock().now());
+        self.done.count_packed(self.rows.table(), &rows, &self.app.cluster);
         // Most requests are one batch, which has no other to be ordered with.
         let is_alone = self.is_read && self.writing.is_empty();
         let keys: Vec<_> = if is_alone { Vec::new() } else { (0..rows.len()).map(|at| rows.key(at)).collect() };

@@ -6,6 +6,7 @@ use crate::transaction::{Atomicity, Change, Savepoint, Transaction, conflict, un
 use crate::values::Datum;
 use bytes::Bytes;
 use common::backoff::Backoff;
+use common::row::Mutation;
 use common::schema::Table;
 use common::time::Micros;
 use common::{Error, Reason, Result};
@@ -56,6 +57,8 @@ pub struct Executor<'a> {
     backoff: Option<Backoff>,
     /// The rows that were written or buffered.
     pub(super) count: u64,
+    /// The earliest event time among them, without deleted rows.
+    earliest: Option<Micros>,
     /// The target and its sources, until they are recorded. An error waits, because the statement's own queries explain it better.
     pub(super) copied: Option<(common::ids::TableId, Result<Vec<common::schema::CopySource>>)>,
 }
@@ -77,6 +80,7 @@ impl<'a> Executor<'a> {
             conflicts,
             backoff,
             count,
+            earliest: None,
             copied: None,
             nested: Vec::new(),
             unchecked: None,
@@ -158,9 +162,17 @@ impl<'a> Executor<'a> {
         if table.spec.sql_constraints().next().is_some() {
             self.unchecked.get_or_insert_with(|| (table.clone(), BTreeSet::new())).1.insert(change.row.key.clone());
         }
+        let time = table.key_schema().event_time(&change.row.key).filter(|_| !matches!(change.row.mutations[..], [Mutation::DeleteRow]));
+        self.earliest = self.earliest.into_iter().chain(time).min();
         self.transaction.pending.push(table, change);
         self.count += 1;
         self.context.block.map_or(Ok(()), |atomicity| self.transaction.check_atomic(atomicity))
+    }
+
+    /// Warns if the rows since the last call are too old for a reader of `table`.
+    pub(super) fn note_late_writes(&mut self, table: &Table) {
+        let notice = self.earliest.take().and_then(|earliest| self.host.late_write_notice(table, earliest));
+        self.transaction.warnings.extend(notice);
     }
 
     /// Stages the buffer if it is full.

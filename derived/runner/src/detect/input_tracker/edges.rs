@@ -162,8 +162,10 @@ impl InputTracker {
         if let Some(changed) = self.changed_ahead(edge, between.0, between.1) {
             return Ok(changed);
         }
-        let Some(reported) = scans.times(&self.cluster, followed, between).await? else {
-            return self.filtered(edge, followed, None, between, scans).await;
+        let reported = scans.times(&self.cluster, followed, between).await?;
+        let expired = due::expired_changes(&compiled.artifact, &self.catalog, reported.as_ref(), self.cluster.clock().now());
+        let Some(reported) = reported else {
+            return Ok(self.filtered(edge, followed, None, between, scans).await?.and(input, &expired));
         };
         let computed = self.catalog.published(reader).map(|p| p.windows.subtract(pending)).unwrap_or_default();
         let at_rest = computed.union(&decision.failed);
@@ -171,7 +173,8 @@ impl InputTracker {
         let Some(candidates) = CandidateRanges::of(&compiled.artifact, input, &reported, &reader_state) else {
             return Ok(InputChanges::default().and(input, &reported));
         };
-        Ok(self.filtered(edge, followed, Some(&candidates), between, scans).await?.and(input, &reported.subtract(&candidates.times)))
+        let unconfirmed = reported.subtract(&candidates.times).union(&expired);
+        Ok(self.filtered(edge, followed, Some(&candidates), between, scans).await?.and(input, &unconfirmed))
     }
 
     /// The changes without the rows that the reader's SQL filters out, where filtering may save a run. Readers share the first,

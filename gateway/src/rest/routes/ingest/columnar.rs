@@ -10,10 +10,10 @@ use crate::rest::App;
 use crate::rest::problem::MAX_ROW_DETAIL_BYTES;
 use axum::body::{Body, HttpBody};
 use bytes::Bytes;
+use cluster_client::Cluster;
 use cluster_client::rows::json::JsonRows;
 use common::row::columnar::{ColumnarRows, MAX_LOAD_BYTES};
 use common::schema::Table;
-use common::time::Micros;
 use common::{Error, Result};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -38,9 +38,9 @@ pub(super) async fn write(app: &App, name: &str, is_encoded_for: impl Fn(&Table)
         return Err(Error::refused(format!("the rows are not encoded for the current schema of '{name}': send them as NDJSON")));
     }
     let bytes: usize = pieces.iter().map(Bytes::len).sum();
-    let (slot, codec, now) = (app.admission.parse_slot().await?, JsonRows::new(table.clone()), app.cluster.clock().now());
+    let (slot, codec, cluster) = (app.admission.parse_slot().await?, JsonRows::new(table.clone()), app.cluster.clone());
     let ((batches, mut results), _room) = offload(bytes, move || {
-        let read = read(&codec, pieces, now);
+        let read = read(&codec, pieces, &cluster);
         drop(slot);
         Ok((read?, room))
     })
@@ -66,14 +66,14 @@ async fn wait_for_room(admission: &Admission, bytes: usize) {
 }
 
 /// The batches of a body, each with the result that it has if all its rows are stored.
-fn read(codec: &JsonRows, pieces: Vec<Bytes>, now: Micros) -> Result<(Vec<ColumnarRows>, Vec<Ingested>)> {
+fn read(codec: &JsonRows, pieces: Vec<Bytes>, cluster: &Cluster) -> Result<(Vec<ColumnarRows>, Vec<Ingested>)> {
     let body = Bytes::from(pieces.concat());
     drop(pieces);
     let batches = ColumnarRows::decode_all(&body)?;
     batches.iter().try_for_each(|rows| codec.verify_columnar(rows))?;
     let stored = |rows: &ColumnarRows| {
         let mut done = Ingested { rows: rows.rows() as u64, bytes: rows.encoded().len() as u64, ..Ingested::default() };
-        done.count_columnar(codec.table(), rows, now);
+        done.count_columnar(codec.table(), rows, cluster);
         done
     };
     let results = batches.iter().map(stored).collect();

@@ -44,7 +44,7 @@ impl Ingest<'_> {
             match rows {
                 EncodedRows::Columnar(rows) => {
                     has_loaded = true;
-                    self.done.count_columnar(self.rows.table(), &rows, self.app.cluster.clock().now());
+                    self.done.count_columnar(self.rows.table(), &rows, &self.app.cluster);
                     if load.add(rows, lines, &self.app.admission) {
                         self.send_load(&mut load).await?;
                     }

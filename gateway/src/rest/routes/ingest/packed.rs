@@ -97,7 +97,7 @@ async fn write_packed(app: &App, name: &str, params: &Params, body: Body) -> Res
     .await?;
     let _permit = app.admission.acquire(rows.weight(), arrived_at).await?;
     let mut done = Ingested { bytes: bytes as u64, ..Ingested::default() };
-    done.count_packed(&table, &rows, app.cluster.clock().now());
+    done.count_packed(&table, &rows, &app.cluster);
     let mut failure = None;
     for (result, line) in app.cluster.write_packed(&table, &rows).await?.into_iter().zip(1_u64..) {
         match result {
