@@ -2,7 +2,7 @@
 
 use crate::error::{PgError, Result};
 use crate::limits::{MAX_MESSAGE_BYTES, MAX_STARTUP_BYTES, STALL_TIMEOUT};
-use bytes::{BufMut, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 use common::Reason;
 use pgwire::messages::response::{ErrorResponse, NoticeResponse};
 use pgwire::messages::startup::PasswordMessageFamily;
@@ -17,11 +17,26 @@ const READ_BYTES: usize = 4 << 10;
 const FLUSH_BYTES: usize = 64 << 10;
 /// How long a closing connection tries to deliver its last error.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The limit of PostgreSQL. No driver sends more, so a larger length means that the stream is damaged.
+const MAX_SKIPPED_BYTES: usize = 1 << 30;
 
 /// A socket, with or without TLS.
 pub(crate) trait Socket: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Socket for T {}
+
+/// What an authenticated client has sent.
+pub(crate) enum Received {
+    Message(PgWireFrontendMessage),
+    /// The tag of a message that is over the limit. Its bytes are skipped, so the session can go on.
+    TooLarge(u8),
+}
+
+/// The error for [`Received::TooLarge`].
+pub(crate) fn too_large() -> PgError {
+    let limit = MAX_MESSAGE_BYTES >> 20;
+    PgError::limit(format!("a statement, its arguments or a chunk of COPY data has more than {limit} MiB: send it in smaller parts"))
+}
 
 /// One client connection. All its futures may be dropped without losing bytes.
 pub(crate) struct Wire {
@@ -30,6 +45,8 @@ pub(crate) struct Wire {
     output: BytesMut,
     context: DecodeContext,
     max_message_bytes: usize,
+    /// The bytes of a message over the limit that are yet to be dropped.
+    skipped: usize,
 }
 
 impl Wire {
@@ -37,7 +54,7 @@ impl Wire {
     pub(crate) fn new(socket: Box<dyn Socket>, received: &[u8]) -> Self {
         let mut context = DecodeContext::new(ProtocolVersion::PROTOCOL3_0);
         context.awaiting_frontend_ssl = false;
-        Self { socket, input: received.into(), output: BytesMut::new(), context, max_message_bytes: MAX_STARTUP_BYTES }
+        Self { socket, input: received.into(), output: BytesMut::new(), context, max_message_bytes: MAX_STARTUP_BYTES, skipped: 0 }
     }
 
     /// Lifts the size limit of the startup phase.
@@ -45,18 +62,50 @@ impl Wire {
         self.max_message_bytes = MAX_MESSAGE_BYTES;
     }
 
-    /// The next message. All errors are fatal.
+    /// The next message. All errors are fatal, except for [`too_large`].
     pub(crate) async fn receive(&mut self) -> Result<PgWireFrontendMessage> {
+        match self.next().await? {
+            Received::Message(message) => Ok(message),
+            Received::TooLarge(_) => Err(too_large()),
+        }
+    }
+
+    /// Waits for [`Self::buffered`].
+    pub(crate) async fn next(&mut self) -> Result<Received> {
         loop {
-            if let Some(message) = self.buffered()? {
-                return Ok(message);
+            if let Some(received) = self.buffered()? {
+                return Ok(received);
             }
             self.read().await?;
         }
     }
 
-    /// The next message, if all of it has arrived.
-    pub(crate) fn buffered(&mut self) -> Result<Option<PgWireFrontendMessage>> {
+    /// The next message, if enough of it has arrived. All errors are fatal.
+    pub(crate) fn buffered(&mut self) -> Result<Option<Received>> {
+        match self.skip_large_message() {
+            Some(tag) => Ok(Some(Received::TooLarge(tag))),
+            None => Ok(self.decode()?.map(Received::Message)),
+        }
+    }
+
+    /// Starts to drop the next message if it is over the limit, and returns its tag. Before authentication, such a message is fatal.
+    fn skip_large_message(&mut self) -> Option<u8> {
+        let (&[tag, length @ ..], _) = self.input.split_first_chunk::<5>().filter(|_| self.max_message_bytes == MAX_MESSAGE_BYTES)?;
+        let length = u32::from_be_bytes(length) as usize;
+        (b"QPBd".contains(&tag) && (MAX_MESSAGE_BYTES + 1..=MAX_SKIPPED_BYTES).contains(&length)).then(|| {
+            self.skipped = 1 + length;
+            self.drop_skipped();
+            tag
+        })
+    }
+
+    fn drop_skipped(&mut self) {
+        let dropped = self.skipped.min(self.input.len());
+        self.input.advance(dropped);
+        self.skipped -= dropped;
+    }
+
+    fn decode(&mut self) -> Result<Option<PgWireFrontendMessage>> {
         if !self.context.awaiting_frontend_startup {
             self.check_frame()?;
             if self.input.first() == Some(&b'p') {
@@ -104,10 +153,11 @@ impl Wire {
 
     async fn read(&mut self) -> Result<()> {
         self.input.reserve(READ_BYTES);
-        match self.socket.read_buf(&mut self.input).await? {
-            0 => Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
-            _ => Ok(()),
+        if self.socket.read_buf(&mut self.input).await? == 0 {
+            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
+        self.drop_skipped();
+        Ok(())
     }
 
     /// Runs `work` unless the client disconnects first.

@@ -6,6 +6,7 @@ import struct
 from collections.abc import Iterator
 from pathlib import Path
 
+import psycopg
 import pytest
 from harness.processes import FREE_PG_PORT, Process
 from harness.rest import wait_for
@@ -92,6 +93,29 @@ def test_a_malformed_message_ends_only_its_connection(stele: Stele, db: Connecti
     for request in [*requests, b"GET / HTTP/1.1\r\n\r\n", bytes(8), message("", bytes(12))]:
         assert list(responses(stele.pg, request))[-1] == (b"E", b"08P01"), request
     assert db.execute("select 1").fetchall() == [(1,)]
+
+
+def test_a_message_over_the_limit_fails_only_its_statement(stele: Stele, db: Connection) -> None:
+    def answers(*messages: bytes) -> list[tuple[bytes, bytes]]:
+        request = startup(stele.pg) + b"".join(messages) + TERMINATE
+        return [item for item in responses(stele.pg, request) if item[0] in b"ECZ"][1:]
+
+    table, padding = create(stele), " " * (17 << 20)
+    refused, ready, selected = (b"E", b"54000"), (b"Z", b"I"), (b"C", b"SELECT 1\0")
+    assert answers(query(f"select 1{padding}"), query("select 1")) == [refused, ready, selected, ready]
+    assert answers(query("begin"), query(padding))[2:] == [refused, (b"Z", b"E")]
+    run = bind() + execute() + SYNC
+    assert answers(parse("select 1"), parse(padding), parse(padding), run, run) == [refused, ready, (b"E", b"26000"), ready]
+    assert answers(parse("select $1::text"), bind(padding.encode()), execute(), SYNC, bind(b"a"), execute(), SYNC) == [
+        *(refused, ready),
+        *(selected, ready),
+    ]
+    chunks = [message("d", b"1\n"), *[message("d", b"2\n" * (9 << 20))] * 2, message("c")]
+    assert answers(query(f"copy {table} (id) from stdin"), *chunks) == [refused, ready]
+
+    with pytest.raises(psycopg.errors.ProgramLimitExceeded, match="more than 16 MiB"):
+        db.execute(f"select 1{padding}")
+    assert db.execute(f"select count(*) from {table}").fetchall() == [(0,)]
 
 
 def test_damaged_messages_cause_no_panic(stele: Stele, db: Connection) -> None:

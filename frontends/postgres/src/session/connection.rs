@@ -9,6 +9,7 @@ use crate::error::{PgError, Result};
 use crate::statement::{Arguments, Portal};
 use crate::syntax::locate;
 use crate::transaction::Status;
+use crate::wire::{Received, too_large};
 use common::Reason;
 use pgwire::messages::PgWireFrontendMessage as Message;
 use pgwire::messages::response::{EmptyQueryResponse, ErrorResponse, ReadyForQuery, TransactionStatus};
@@ -30,20 +31,23 @@ impl Session<'_> {
         // After an error, the extended protocol ignores messages up to the next Sync.
         let mut is_skipping = false;
         loop {
-            let message = match self.wire.buffered()? {
-                Some(message) => message,
+            let received = match self.wire.buffered()? {
+                Some(received) => received,
                 None => self.wait(stop.as_mut(), idle_limit).await?,
             };
-            let (outcome, is_last) = match message {
-                Message::Terminate(_) => return Ok(()),
-                Message::Sync(_) => (self.commit_implicit().await, true),
-                Message::Flush(_) => (self.wire.flush().await, false),
+            let (outcome, is_last) = match received {
+                Received::Message(Message::Terminate(_)) => return Ok(()),
+                Received::Message(Message::Sync(_)) => (self.commit_implicit().await, true),
+                Received::Message(Message::Flush(_)) => (self.wire.flush().await, false),
                 // The rest of a COPY that has failed.
-                Message::CopyData(_) | Message::CopyDone(_) | Message::CopyFail(_) => continue,
+                Received::Message(Message::CopyData(_) | Message::CopyDone(_) | Message::CopyFail(_)) | Received::TooLarge(b'd') => {
+                    continue;
+                }
                 _ if is_skipping => continue,
-                Message::Query(query) => (self.simple_query(&query.query).await, true),
-                Message::Bind(bind) => (self.bind(bind), false),
-                message => {
+                Received::TooLarge(tag) => (Err(self.refuse_large(tag)), tag == b'Q'),
+                Received::Message(Message::Query(query)) => (self.simple_query(&query.query).await, true),
+                Received::Message(Message::Bind(bind)) => (self.bind(bind), false),
+                Received::Message(message) => {
                     let (shared, limit) = (&self.backend.cancel.session, self.settings.current.statement_timeout);
                     (interruptible(pin!(self.extended(message)), shared, limit).await, false)
                 }
@@ -59,13 +63,22 @@ impl Session<'_> {
         }
     }
 
-    async fn wait(&mut self, stop: Pin<&mut impl Future<Output = ()>>, idle_limit: Option<Duration>) -> Result<Message> {
+    /// A refused message may have been meant to replace the unnamed statement, which a later `Bind` must not run in its place.
+    fn refuse_large(&mut self, tag: u8) -> PgError {
+        if tag != b'B' {
+            self.statements.remove("");
+        }
+        self.portals.remove("");
+        too_large()
+    }
+
+    async fn wait(&mut self, stop: Pin<&mut impl Future<Output = ()>>, idle_limit: Option<Duration>) -> Result<Received> {
         let is_in_transaction = self.transaction.status != Status::Implicit || self.transaction.writes.has_writes();
         let limit = idle_limit.into_iter().chain(self.settings.current.idle_timeout).min().filter(|_| is_in_transaction);
         tokio::select! {
             biased;
             () = stop => Err(PgError::fatal(Reason::AdminShutdown, "terminating connection because the gateway is stopping: connect again")),
-            message = self.wire.receive() => message,
+            received = self.wire.next() => received,
             () = expiry(limit) => {
                 Err(PgError::fatal(Reason::IdleInTransactionSessionTimeout, "terminating connection due to idle-in-transaction timeout"))
             }
