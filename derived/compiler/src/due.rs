@@ -146,7 +146,7 @@ pub struct Decision {
     pub unsettled: RangeSet,
     /// See [`protocol::catalog::cuts::Contents::stalled`].
     pub stalled: BTreeMap<String, RangeSet>,
-    /// The decision is not for the newest cut, at which more may be due.
+    /// The decision is not for the newest cut, at which more may be due, or it waits for a cut that is about to be made.
     pub is_behind: bool,
     /// It has no cut for which it may run.
     pub awaits_cut: bool,

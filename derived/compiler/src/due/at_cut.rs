@@ -64,6 +64,15 @@ impl AtCut {
         };
         artifact.inputs.iter().filter_map(one).collect()
     }
+
+    /// Whether an input has computed windows that its newest span calls unsettled. The next cut releases the readers of those.
+    pub(super) fn has_outdated_input(&self, facts: &Facts<'_>, present: &BTreeMap<String, TableState>) -> bool {
+        let mut waiting = self.inputs.iter().filter(|(_, span)| span.until == OPEN && !span.contents.unsettled.is_empty());
+        waiting.any(|(id, span)| {
+            let state = facts.catalog.table_by_id(*id).and_then(|table| present.get(&table.name));
+            state.is_some_and(|state| !span.contents.unsettled.subtract(&state.unsettled).is_empty())
+        })
+    }
 }
 
 fn state_in(span: &Span, present: &TableState, complete_now: &RangeSet) -> TableState {

@@ -39,7 +39,8 @@ pub(super) fn decide(facts: &Facts<'_>, artifact: &Artifact, states: &BTreeMap<S
         None => table.whole(),
     };
     let awaits_cut = cut.is_some_and(|cut| cut.wait.is_some());
-    let is_behind = awaits_cut || cut.is_some_and(|cut| !cut.is_newest);
+    let is_behind =
+        awaits_cut || cut.is_some_and(|cut| !cut.is_newest || (!decision.due.is_empty() && cut.has_outdated_input(facts, states)));
     Some((Decision { unsettled: state.unsettled.clone(), stalled: state.mixed.clone(), is_behind, awaits_cut, ..decision }, state))
 }
 

@@ -1,7 +1,7 @@
 //! A table sees its inputs as they are at its cut.
 
 use super::*;
-use protocol::catalog::cuts::{Contents, Span, Track};
+use protocol::catalog::cuts::{Contents, OPEN, Span, Track};
 
 /// `g.a` of events, and `g.b` of both. Events of both days have changed for both.
 fn diamond(more: &str) -> World {
@@ -33,6 +33,18 @@ fn a_reader_waits_only_for_what_its_input_lacks_at_the_cut() {
     assert_eq!(w.runs("b"), days(2, 3));
     pin(&mut w, Contents { complete: days(1, 2), ..exact() });
     assert_eq!(w.runs("b"), days(1, 2));
+}
+
+#[test]
+fn a_reader_is_behind_until_a_cut_has_what_its_input_has_computed() {
+    let mut w = diamond("");
+    let contents = Contents { unsettled: days(1, 3), ..exact() };
+    let span = Span { track: Track::Rows(w.id("a")), from: 1, until: OPEN, contents, time: None, replaced_at: None };
+    let inputs = [(w.id("a"), Arc::new(span))].into();
+    w.cuts.insert(w.id("b"), AtCut { cut: Some(1), is_newest: true, inputs, ..AtCut::default() });
+    assert_eq!((w.runs("b"), w.decide("b").is_behind), (RangeSet::empty(), false), "the input is due itself");
+    w.pending.remove(&(w.id("a"), EVENTS_ID));
+    assert_eq!((w.runs("a"), w.runs("b"), w.decide("b").is_behind), (RangeSet::empty(), RangeSet::empty(), true));
 }
 
 #[test]
