@@ -210,6 +210,16 @@ def test_a_write_warns_if_lifetime_totals_ignore_it(server, sql, tmp_path):
 
     assert "warnings" not in server.rest.post("/v1/tables/public.fares/ingest", {"who": "dan", "at": next_day, "cents": 1})
     assert warning in server.rest.post("/v1/tables/public.fares/ingest", {"who": "dan", "at": evening, "cents": 1})["warnings"][0]
+    for at in (next_day, evening):
+        key = {"who": "dan", "at": at}
+        bodies = {
+            "rows": {"rows": [{"key": key, "delete": "row"}]},
+            "row/check": {"key": key, "exists": False, "then": {"set": {"cents": 2}}},
+            "row/modify": {"key": key, "increment": {"cents": 1}},
+        }
+        for route, body in bodies.items():
+            assert (warning in str(server.rest.post(f"/v1/tables/public.fares/{route}", body))) == (at == evening), (route, at)
+        assert "warnings" not in server.rest.post("/v1/tables/public.fares/row/check", bodies["row/check"]), "nothing is written"
     # The larger file is a columnar load.
     for rows in (2, 100_000):
         (tmp_path / "fares.csv").write_text("who,at,cents\n" + "".join(f"u{n},{evening},1\n" for n in range(rows)))
@@ -217,6 +227,33 @@ def test_a_write_warns_if_lifetime_totals_ignore_it(server, sql, tmp_path):
         assert (code, printed.count(warning)) == (0, 1), printed
     sql.execute("drop materialized view fare_totals")
     assert not warns(f"insert into fares values ('eve', '{evening}', 1)")
+
+
+def test_a_write_warns_if_lifetime_totals_do_not_count_it_yet(server, sql):
+    notices, warning = [], "do not count a written row yet"
+    sql.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    sql.execute(f"create table bookings {COLUMNS} with (time_column = at, retention = '30 days')")
+    sql.execute("insert into bookings values ('ann', now() + interval '3 days', 1)")
+    sql.execute("create materialized view booked with (expired = keep) as select who, sum(cents) as cents from bookings group by 1")
+    sql.execute("insert into bookings values ('ann', now(), 10), ('bob', now() - interval '1 day', 10)")
+    assert warning not in str(notices)
+    sql.execute("insert into bookings values ('ann', now(), 100), ('ann', now() + interval '2 days', 1000)")
+    assert warning in str(notices)
+    assert refreshed(sql, "booked") == [("ann", 110), ("bob", 10)]
+    row = {"who": "cy", "at": "2100-01-01T00:00:00Z", "cents": 1}
+    assert warning in server.rest.post("/v1/tables/public.bookings/ingest", row)["warnings"][0]
+    assert warning in server.rest.post("/v1/tables/public.bookings/rows", {"rows": [{"set": row}]})["warnings"][0]
+
+
+def test_lifetime_totals_explain_a_row_without_a_time(sql):
+    sql.execute("create table undated (id int primary key, at timestamptz, who text) with (time_column = at, retention = '30 days')")
+    sql.execute("insert into undated values (1, now(), 'ann'), (2, null, 'ann')")
+    totals = "create materialized view {} with (expired = keep) as select who, count(*) as n from undated {} group by 1"
+    with pytest.raises(psycopg.Error, match="a row of the input has no time"):
+        sql.execute(totals.format("undated_totals", ""))
+        refreshed(sql, "undated_totals")
+    sql.execute(totals.format("dated_totals", "where at is not null"))
+    assert refreshed(sql, "dated_totals") == [("ann", 1)]
 
 
 @pytest.mark.parametrize(("name", "key", "warns"), [("by_id", "id", True), ("by_time", "id, at", False)])

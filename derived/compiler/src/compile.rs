@@ -36,6 +36,7 @@ mod view;
 
 pub use column_type::stored_type;
 pub use deltas::delta_support;
+pub use lifetime_totals::{MIN_TOTALS_WINDOW, TOTALS_WINDOW_COLUMN};
 pub use output::TIE_PART;
 pub use session::NewSession;
 

@@ -62,8 +62,8 @@ pub trait Host: Send + Sync {
     /// The warnings for a statement that deletes from a table.
     fn deletion_notices(&self, table: &Table) -> Vec<String>;
 
-    /// The warning for a statement that has written rows from the event time `earliest` on.
-    fn late_write_notice(&self, table: &Table, earliest: Micros) -> Option<String>;
+    /// The warnings for a statement that has written rows, by their earliest and their latest event time.
+    fn write_notices(&self, table: &Table, times: [Micros; 2]) -> Vec<String>;
 
     /// Requires unmasked access to these columns of all rows, and audits the read. `None` stands for all columns.
     fn authorize_read<'a>(&'a self, table: &'a Arc<Table>, columns: Option<&'a [String]>) -> BoxFuture<'a, Result<()>>;

@@ -14,12 +14,15 @@ use datafusion::sql::sqlparser::ast::{
     self, DuplicateTreatment, Expr, FunctionArguments, GroupByExpr, Ident, Query, Select, SelectItem, SetExpr, TableFactor, TableWithJoins,
 };
 use sql_dialect::parse::parse_as_written;
+use std::time::Duration;
 
-/// The unpublished result column that has the start of a row's window.
-const WINDOW_COLUMN: &str = "stele_window";
+/// The unpublished result column of lifetime totals that has the start of a row's window.
+pub const TOTALS_WINDOW_COLUMN: &str = "stele_window";
 /// The seconds, the unit of `date_trunc` and the size of each possible window, from the longest.
 const WINDOWS: [(u64, &str, &str); 4] =
     [(86_400, "day", "day"), (3600, "hour", "hour"), (60, "minute", "60000ms"), (1, "second", "1000ms")];
+/// The shortest window of lifetime totals.
+pub const MIN_TOTALS_WINDOW: Duration = Duration::from_secs(WINDOWS[WINDOWS.len() - 1].0);
 /// The retention holds this many windows of a new table, so that each is complete long before it freezes.
 const RETAINED_WINDOWS: u64 = 4;
 /// It may later shrink to this many.
@@ -53,18 +56,18 @@ pub(super) fn rewrite(
         return Err(SHAPE.into());
     };
     // A deployed definition is compiled again from its rewritten SQL.
-    if names.last().is_some_and(|name| *name == WINDOW_COLUMN) {
+    if names.last().is_some_and(|name| *name == TOTALS_WINDOW_COLUMN) {
         projection.pop();
         groups.pop();
     }
     let (merge, counts) = merge_of(projection, groups, &names, input)?;
     let (start, every) = window_of(input, from, deployed, planner)?;
-    projection.push(SelectItem::ExprWithAlias { expr: start.clone(), alias: Ident::new(WINDOW_COLUMN) });
+    projection.push(SelectItem::ExprWithAlias { expr: start.clone(), alias: Ident::new(TOTALS_WINDOW_COLUMN) });
     groups.push(start);
     let definition = Definition {
         strategy: StrategySpec::Merge(merge),
         window: Some(WindowSpec { every: every.into(), zone: "UTC".into() }),
-        time_column: Some(WINDOW_COLUMN.into()),
+        time_column: Some(TOTALS_WINDOW_COLUMN.into()),
         eager: true,
         ..definition.clone()
     };

@@ -4,8 +4,8 @@ use crate::artifact::Artifact;
 use crate::definition::Expired;
 use parking_lot::Mutex;
 use protocol::catalog::{Catalog, changed_keys};
-use std::collections::{BTreeSet, HashMap, HashSet};
-use std::sync::LazyLock;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Arc, LazyLock};
 
 /// Held only for an update and a lookup.
 static INDEX: LazyLock<Mutex<Index>> = LazyLock::new(Mutex::default);
@@ -18,7 +18,7 @@ struct Index {
     /// An input and its reader.
     edges: BTreeSet<(String, String)>,
     /// The definitions with `expired: keep`.
-    totals: HashSet<String>,
+    totals: HashMap<String, Arc<Artifact>>,
 }
 
 impl Index {
@@ -31,7 +31,7 @@ impl Index {
             if let Some(artifact) = decoded(catalog, reader) {
                 let inputs = artifact.dependencies();
                 if artifact.expired == Some(Expired::Keep) {
-                    self.totals.insert(reader.clone());
+                    self.totals.insert(reader.clone(), Arc::new(artifact));
                 }
                 self.edges.extend(inputs.iter().map(|input| (input.clone(), reader.clone())));
                 self.dependencies.insert(reader.clone(), inputs);
@@ -48,20 +48,19 @@ fn decoded(catalog: &Catalog, name: &str) -> Option<Artifact> {
 /// The definitions of all environments that read a table or view, directly or through views. Each has its name in the catalog.
 #[must_use]
 pub fn readers(catalog: &Catalog, input: &str) -> Vec<(String, Artifact)> {
-    find(catalog, input, false)
+    let names = find(catalog, input, |_, name| Some(name.clone()));
+    names.into_iter().filter_map(|name| decoded(catalog, &name).map(|reader| (name, reader))).collect()
 }
 
-/// The [`readers`] that are lifetime totals. The others are not decoded, so a write may call this.
+/// The [`readers`] that are lifetime totals. The index keeps them decoded, so a write may call this.
 #[must_use]
-pub fn totals(catalog: &Catalog, input: &str) -> Vec<(String, Artifact)> {
-    find(catalog, input, true)
+pub fn totals(catalog: &Catalog, input: &str) -> Vec<(String, Arc<Artifact>)> {
+    find(catalog, input, |index, name| index.totals.get(name).map(|reader| (name.clone(), reader.clone())))
 }
 
-fn find(catalog: &Catalog, input: &str, only_totals: bool) -> Vec<(String, Artifact)> {
+fn find<T>(catalog: &Catalog, input: &str, pick: impl Fn(&Index, &String) -> Option<T>) -> Vec<T> {
     let mut index = INDEX.lock();
     index.follow(catalog);
     let edges = index.edges.range((input.to_owned(), String::new())..).take_while(|(name, _)| name == input);
-    let names = Vec::from_iter(edges.map(|(_, reader)| reader).filter(|reader| !only_totals || index.totals.contains(*reader)).cloned());
-    drop(index);
-    names.into_iter().filter_map(|name| decoded(catalog, &name).map(|reader| (name, reader))).collect()
+    edges.filter_map(|(_, reader)| pick(&index, reader)).collect()
 }

@@ -12,7 +12,9 @@ use derived::{Artifact, Project, rollup};
 use protocol::catalog::Catalog;
 use protocol::environment::{NEXT, name_in, split};
 use query::authorization::Caller;
+use std::borrow::Borrow;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// The definitions of all environments that read a table or view, directly or through views. Each has its name in the catalog.
 #[must_use]
@@ -22,13 +24,13 @@ pub fn of(catalog: &Catalog, name: &str) -> Vec<(String, Artifact)> {
 
 /// Those of them that are lifetime totals.
 #[must_use]
-pub fn totals_of(catalog: &Catalog, name: &str) -> Vec<(String, Artifact)> {
+pub fn totals_of(catalog: &Catalog, name: &str) -> Vec<(String, Arc<Artifact>)> {
     of_users(name, reader_index::totals(catalog, name))
 }
 
 /// Leaves out generated readers, and the table itself.
-fn of_users(name: &str, mut readers: Vec<(String, Artifact)>) -> Vec<(String, Artifact)> {
-    readers.retain(|(own, reader)| split(own).1 != name && !rollup::is_generated(&reader.file));
+fn of_users<A: Borrow<Artifact>>(name: &str, mut readers: Vec<(String, A)>) -> Vec<(String, A)> {
+    readers.retain(|(own, reader)| split(own).1 != name && !rollup::is_generated(&reader.borrow().file));
     readers
 }
 

@@ -4,16 +4,18 @@ use super::readers;
 use common::schema::Table;
 use common::time::Micros;
 use common::version::RangeSet;
+use derived::compile::MIN_TOTALS_WINDOW;
 use derived::definition::Expired;
 use derived::{Artifact, due};
 use protocol::catalog::Catalog;
 use protocol::environment::{self, UNDO};
 use protocol::rpc::master::DdlChange;
 use query::authorization::Caller;
+use std::sync::Arc;
 use std::time::Duration;
 
-/// The shortest window of lifetime totals. A newer row is in no frozen window.
-const MIN_WINDOW: Duration = Duration::from_secs(1);
+/// An event time that is further in the future indicates a wrong clock or time unit.
+pub const MAX_CLOCK_SKEW: Duration = Duration::from_secs(600);
 
 /// The published windows of lifetime totals that are now frozen. Other definitions have none.
 fn frozen_totals(artifact: &Artifact, catalog: &Catalog, now: Micros) -> RangeSet {
@@ -26,18 +28,23 @@ fn may_count_expired_rows(artifact: &Artifact, catalog: &Catalog, now: Micros) -
     !frozen_totals(artifact, catalog, now).is_empty()
 }
 
-/// The notice for a write to `table` that its totals in production do not count. `earliest` is the earliest event time of its rows.
+/// The notices for a write to `table` that its totals in production do not count, or not yet. `times` are the event times of its rows.
 #[must_use]
-pub fn late_write_notice(catalog: &Catalog, table: &Table, earliest: Micros, now: Micros) -> Option<String> {
-    if earliest >= now.before(MIN_WINDOW) {
-        return None;
+pub fn write_notices(catalog: &Catalog, table: &Table, times: impl IntoIterator<Item = Micros>, now: Micros) -> Vec<String> {
+    let (earliest, latest) = times.into_iter().fold((now, now), |(earliest, latest), time| (earliest.min(time), latest.max(time)));
+    let (is_late, is_ahead) = (earliest < now.before(MIN_TOTALS_WINDOW), latest > now.after(MAX_CLOCK_SKEW));
+    if !is_late && !is_ahead {
+        return Vec::new();
     }
-    let ignores = |(name, reader): &(String, Artifact)| {
-        environment::of(name).is_empty() && frozen_totals(reader, catalog, now).meets(earliest, Micros::MAX)
-    };
-    readers::totals_of(catalog, &table.name).iter().any(ignores).then(|| {
-        format!("the lifetime totals of {} ignore a written row, because its window has begun to expire: check its time", table.name)
-    })
+    let mut totals = readers::totals_of(catalog, &table.name);
+    totals.retain(|(name, _)| environment::of(name).is_empty());
+    let ignore = is_late && totals.iter().any(|(_, reader)| frozen_totals(reader, catalog, now).meets(earliest, Micros::MAX));
+    let defer = is_ahead && totals.iter().filter_map(|(_, reader)| reader.window.as_ref()).any(|window| window.windows.next(now) <= latest);
+    let effects = [
+        ignore.then_some("ignore a written row, because a retention has frozen its window"),
+        defer.then_some("do not count a written row yet, because its window is in the future"),
+    ];
+    effects.into_iter().flatten().map(|effect| format!("the lifetime totals of {} {effect}: check its time", table.name)).collect()
 }
 
 /// The notices for a delete from `table`.
@@ -47,7 +54,7 @@ pub fn deletion_notices(catalog: &Catalog, table: &Table, caller: &Caller, now: 
         return Vec::new();
     }
     let totals = readers::totals_of(catalog, &table.name).into_iter().filter(|(_, reader)| may_count_expired_rows(reader, catalog, now));
-    let notice = |(name, reader): (String, Artifact)| {
+    let notice = |(name, reader): (String, Arc<Artifact>)| {
         let who = readers::describe(&name, &reader, caller);
         format!(
             "{who} keeps the totals of expired rows, which no delete reaches: to remove a user's, declare a subject and erase that user"

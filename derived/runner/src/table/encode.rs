@@ -27,6 +27,7 @@ use common::time::{DAY_MICROS, Micros, TimeRange};
 use common::value::{Value, ValueType};
 use common::{Error, Result};
 use derived::artifact::OutputWindow;
+use derived::compile::TOTALS_WINDOW_COLUMN;
 use output::hash_of;
 use std::collections::HashMap;
 
@@ -231,6 +232,9 @@ pub fn time_within(window: &OutputWindow, column: Option<&TypedColumn>, row: usi
             "time column '{name}' is {at}, outside the window {} to {} that was computed",
             piece.start, piece.end
         ))),
+        None if name == TOTALS_WINDOW_COLUMN => Err(Error::invalid(
+            "a row of the input has no time, so lifetime totals cannot count it: set its time column, delete it, or filter it out with IS NOT NULL",
+        )),
         None => Err(Error::invalid(format!("time column '{name}' is null; a row without a time belongs to no window, so filter it out"))),
     }
 }

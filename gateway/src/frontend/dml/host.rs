@@ -121,8 +121,8 @@ impl Host for SessionHost<'_> {
         totals::deletion_notices(&self.cluster().catalog(), table, &self.caller(), self.cluster().clock().now())
     }
 
-    fn late_write_notice(&self, table: &Table, earliest: Micros) -> Option<String> {
-        totals::late_write_notice(&self.cluster().catalog(), table, earliest, self.cluster().clock().now())
+    fn write_notices(&self, table: &Table, times: [Micros; 2]) -> Vec<String> {
+        totals::write_notices(&self.cluster().catalog(), table, times, self.cluster().clock().now())
     }
 
     fn authorize_read<'a>(&'a self, table: &'a Arc<Table>, columns: Option<&'a [String]>) -> BoxFuture<'a, Result<()>> {

@@ -1,6 +1,6 @@
 //! Atomic single-row writes: check-and-mutate and read-modify-write.
 
-use super::mutate::sets_expired_values;
+use super::mutate::{sets_expired_values, totals_warnings};
 use crate::gate;
 use crate::rest::App;
 use crate::rest::authorized;
@@ -33,6 +33,9 @@ pub struct Checked {
     /// True if the retention already hides a value that was written. Otherwise absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     expired: Option<bool>,
+    /// Set if lifetime totals do not count a written row.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 /// The result of a read-modify-write.
@@ -45,6 +48,9 @@ pub struct Modified {
     seq: u64,
     /// The timestamp of the new cells, or the earliest one if they differ.
     timestamp: String,
+    /// Set if lifetime totals do not count a written row.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 /// Tablets evaluate these writes on stored values, and the outcome reveals them. So they count as unrestricted reads.
@@ -78,9 +84,11 @@ pub async fn check(
     let table = find(&app, &name).await?;
     let (wanted, now) = (JsonRows::new(table.clone()).check_and_mutate(body)?, app.cluster.clock().now());
     let [then, otherwise] = [&wanted.then, &wanted.otherwise].map(|mutations| sets_expired_values(&table, mutations, now));
+    let key = wanted.key.clone();
     let done = app.cluster.write_conditionally(&table, &Conditional::Check(wanted)).await?;
+    let warnings = totals_warnings(&app, &table, done.seq.map(|_| &key));
     let expired = (if done.matched { then } else { otherwise }).then_some(true);
-    Ok(axum::Json(Checked { matched: done.matched, seq: done.seq, timestamp: done.seq.map(|_| time(&done)), expired }))
+    Ok(axum::Json(Checked { matched: done.matched, seq: done.seq, timestamp: done.seq.map(|_| time(&done)), expired, warnings }))
 }
 
 /// Increment numbers or append to strings (read-modify-write).
@@ -97,8 +105,9 @@ pub async fn modify(
 ) -> Result<axum::Json<Modified>, ApiError> {
     let table = find(&app, &name).await?;
     let rows = JsonRows::new(table.clone());
-    let wanted = Conditional::Modify(rows.read_modify_write(&body, app.cluster.clock().now())?);
-    let done = app.cluster.write_conditionally(&table, &wanted).await?;
+    let wanted = rows.read_modify_write(&body, app.cluster.clock().now())?;
+    let warnings = totals_warnings(&app, &table, [&wanted.key]);
+    let done = app.cluster.write_conditionally(&table, &Conditional::Modify(wanted)).await?;
     let (Some(row), Some(seq)) = (done.row, done.seq) else {
         return Err(Error::internal("the response to a read-modify-write has no row").into());
     };
@@ -107,5 +116,5 @@ pub async fn modify(
     let mut text = String::new();
     rows.write(&row, Shape::Values, &mut text)?;
     let row = RawValue::from_string(text).map_err(|e| Error::internal(format!("a row is not valid JSON: {e}")))?;
-    Ok(axum::Json(Modified { row, seq, timestamp }))
+    Ok(axum::Json(Modified { row, seq, timestamp, warnings }))
 }

@@ -16,6 +16,7 @@ use common::row::{Committed, Mutation, RowMutation};
 use common::schema::Table;
 use common::time::Micros;
 use common::{Error, ErrorKind, Result};
+use operations::deploy::totals::write_notices;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,6 +44,9 @@ pub struct Changed {
     /// The number of written rows with a value that the retention already hides. Absent if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     expired: Option<usize>,
+    /// Set if lifetime totals do not count a written row.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 /// The result for one row.
@@ -106,13 +110,23 @@ pub async fn write_rows(app: &App, name: &str, mode: WriteMode, body: Body) -> R
     let now = app.cluster.clock().now();
     let is_late = |at: &usize| rows[*at].as_ref().is_ok_and(|row| sets_expired_values(&table, &row.mutations, now));
     let late: Vec<_> = (0..rows.len()).filter(is_late).collect();
+    let warnings = totals_warnings(app, &table, rows.iter().flatten().map(|row| &row.key));
     let results = write_each(&app.cluster, &table, rows).await?;
     check_any_known(&results)?;
     let expired = Some(late.into_iter().filter(|at| results[*at].is_ok()).count()).filter(|count| *count > 0);
     let results: Vec<_> = results.into_iter().enumerate().map(|(index, result)| RowOutcome::of(index, result)).collect();
     let failed = results.iter().filter(|r| !r.ok).count();
     let status = if failed == 0 { StatusCode::OK } else { StatusCode::MULTI_STATUS };
-    Ok((status, axum::Json(Changed { results, failed, expired })).into_response())
+    Ok((status, axum::Json(Changed { results, failed, expired, warnings })).into_response())
+}
+
+/// The warnings of the lifetime totals of `table` for a change of these rows.
+pub(super) fn totals_warnings<'a>(app: &App, table: &Table, keys: impl IntoIterator<Item = &'a Bytes>) -> Vec<String> {
+    let schema = table.key_schema();
+    if !schema.has_time() {
+        return Vec::new();
+    }
+    write_notices(&app.cluster.catalog(), table, keys.into_iter().filter_map(|key| schema.event_time(key)), app.cluster.clock().now())
 }
 
 /// Whether one of `mutations` writes a value that the retention of its family already hides.

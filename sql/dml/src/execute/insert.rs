@@ -146,7 +146,7 @@ impl Executor<'_> {
         self.note_upsert(target.table());
         let rows = self.encode(target, &existing, without_defaults(rows), Some(line)).await?;
         self.insert_rows(target, &existing, rows, &mut None).await?;
-        self.note_late_writes(target.table());
+        self.note_event_times(target.table());
         self.check_constraints(false).await?;
         self.make_room().await
     }

@@ -57,8 +57,8 @@ pub struct Executor<'a> {
     backoff: Option<Backoff>,
     /// The rows that were written or buffered.
     pub(super) count: u64,
-    /// The earliest event time among them, without deleted rows.
-    earliest: Option<Micros>,
+    /// The earliest and the latest event time among them, without deleted rows.
+    times: Option<[Micros; 2]>,
     /// The target and its sources, until they are recorded. An error waits, because the statement's own queries explain it better.
     pub(super) copied: Option<(common::ids::TableId, Result<Vec<common::schema::CopySource>>)>,
 }
@@ -80,7 +80,7 @@ impl<'a> Executor<'a> {
             conflicts,
             backoff,
             count,
-            earliest: None,
+            times: None,
             copied: None,
             nested: Vec::new(),
             unchecked: None,
@@ -163,16 +163,19 @@ impl<'a> Executor<'a> {
             self.unchecked.get_or_insert_with(|| (table.clone(), BTreeSet::new())).1.insert(change.row.key.clone());
         }
         let time = table.key_schema().event_time(&change.row.key).filter(|_| !matches!(change.row.mutations[..], [Mutation::DeleteRow]));
-        self.earliest = self.earliest.into_iter().chain(time).min();
+        if let Some(time) = time {
+            let [earliest, latest] = self.times.unwrap_or([time; 2]);
+            self.times = Some([earliest.min(time), latest.max(time)]);
+        }
         self.transaction.pending.push(table, change);
         self.count += 1;
         self.context.block.map_or(Ok(()), |atomicity| self.transaction.check_atomic(atomicity))
     }
 
-    /// Warns if the rows since the last call are too old for a reader of `table`.
-    pub(super) fn note_late_writes(&mut self, table: &Table) {
-        let notice = self.earliest.take().and_then(|earliest| self.host.late_write_notice(table, earliest));
-        self.transaction.warnings.extend(notice);
+    /// Warns if the rows since the last call are too old or too new for a reader of `table`.
+    pub(super) fn note_event_times(&mut self, table: &Table) {
+        let notices = self.times.take().map(|times| self.host.write_notices(table, times));
+        self.transaction.warnings.extend(notices.unwrap_or_default());
     }
 
     /// Stages the buffer if it is full.

@@ -85,7 +85,7 @@ impl Executor<'_> {
         }
         self.check_constraints(true).await?;
         self.record_lineage().await?;
-        self.note_late_writes(&table);
+        self.note_event_times(&table);
         Ok(Outcome { count: self.count, returned: returning.and_then(Returning::into_result) })
     }
 }
