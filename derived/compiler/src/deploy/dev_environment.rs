@@ -109,13 +109,36 @@ fn check_opt_outs(catalog: &Catalog, members: &[&Definition]) -> Result<()> {
     Ok(())
 }
 
+/// Refuses to bring back a definition that reads a column which its input has lost since. It could not run.
+fn check_columns(catalog: &Catalog, members: &[&Definition]) -> Result<()> {
+    let restored: BTreeSet<String> = members.iter().map(|member| split(&member.name).1).collect();
+    for member in members {
+        let artifact = Artifact::from_document(&member.document)?;
+        for input in artifact.inputs.iter().filter(|input| !restored.contains(&input.name)) {
+            let Some(table) = catalog.resolve(member.environment(), &input.name) else { continue };
+            let sources = artifact.columns.iter().flat_map(|output| &output.from).chain(&artifact.conditions);
+            let mut read = input.columns.iter().flatten().chain(sources.filter(|from| from.table == input.name).map(|from| &from.column));
+            let (schema, had) = (table.full_arrow_schema(), |name: &str| table.former_columns.iter().any(|former| former.name == name));
+            if let Some(column) = read.find(|name| (input.derived || had(name)) && schema.field_with_name(name).is_err()) {
+                return Err(Error::refused(format!(
+                    "a rollback would bring back SQL of '{}' that reads the column '{column}' of '{}', which has been renamed or dropped: \
+                     restore that column first, or change the definition instead",
+                    artifact.name, input.name
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Whether definitions that a change has replaced may be put back.
 ///
 /// # Errors
 /// `FailedPrecondition`, with what to do: one counts on rows of a still earlier definition, which the change has overwritten,
-/// an `scd2` history would be lost, or rows from before an opt-out would return.
+/// an `scd2` history would be lost, rows from before an opt-out would return, or an input has lost a column that one reads.
 pub fn check_rollback(catalog: &Catalog, members: &[&Definition]) -> Result<()> {
     check_opt_outs(catalog, members)?;
+    check_columns(catalog, members)?;
     let kept = |definition: &Definition| Ok::<_, Error>(Artifact::from_document(&definition.document)?.kept(&RangeSet::all()));
     for member in members {
         let name = split(&member.name).1;
