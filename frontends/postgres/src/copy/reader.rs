@@ -41,7 +41,8 @@ impl<'a> Reader<'a> {
     /// Adds input. All complete rows must have been taken.
     pub(crate) fn push(&mut self, chunk: &[u8]) -> Result<()> {
         if self.buffer.len() > MAX_MESSAGE_BYTES {
-            return Err(PgError::limit(format!("a row has more than {MAX_MESSAGE_BYTES} bytes: look for a quote that is not closed")));
+            let advice = if self.scan.is_in_quotes { "look for a quote that is not closed" } else { "shorten it, or check the format" };
+            return Err(PgError::limit(format!("a row has more than {MAX_MESSAGE_BYTES} bytes: {advice}")));
         }
         self.buffer.extend_from_slice(chunk);
         Ok(())
