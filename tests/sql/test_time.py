@@ -229,6 +229,21 @@ def test_a_write_warns_if_lifetime_totals_ignore_it(server, sql, tmp_path):
     assert not warns(f"insert into fares values ('eve', '{evening}', 1)")
 
 
+def test_a_write_warns_if_its_window_may_freeze_before_a_run(sql):
+    def warns(age):
+        notices.clear()
+        sql.execute(f"insert into calls values ('ann', now() - interval '{age} seconds', 1)")
+        return "lifetime totals of public.calls may ignore" in str(notices)
+
+    notices = []
+    sql.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    # Its windows are seconds, and none of these has been published.
+    sql.execute(f"create table calls {COLUMNS} with (time_column = at, retention = '200 seconds')")
+    sql.execute("create materialized view call_totals with (expired = keep) as select who, count(*) as n from calls group by 1")
+    assert [warns(age) for age in (0, 230, 192, 100)] == [False, True, True, False]
+    sql.execute("drop materialized view call_totals")
+
+
 def test_a_write_warns_if_lifetime_totals_do_not_count_it_yet(server, sql):
     notices, warning = [], "do not count a written row yet"
     sql.add_notice_handler(lambda notice: notices.append(notice.message_primary))

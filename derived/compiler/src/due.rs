@@ -44,7 +44,7 @@ pub use clock::TableClock;
 pub use decider::Decider;
 pub use frozen::{expired_results, frozen, frozen_until, returning_rows_warning, why_frozen};
 pub use inputs::{loader_watermark, watermark};
-pub use missed::{expired_changes, missed};
+pub use missed::{NORMAL_LAG, expired_changes, missed};
 
 /// Everything a decision depends on.
 #[derive(Clone, Copy, Debug)]

@@ -78,8 +78,9 @@ pub(super) fn rewrite(
 pub(super) fn movable_time_warning(input: &Table) -> Option<String> {
     let time = input.time_column.as_deref().filter(|time| input.key_part(time).is_none())?;
     Some(format!(
-        "'{time}' is not in the key of {}, so its rows can outlive their window. The totals ignore changes of a row whose '{time}' is \
-         older than the retention, and count it again if '{time}' becomes newer: add '{time}' to the key",
+        "'{time}' is not in the key of {}, so its rows can outlive their window, and no write warns of its time. The totals ignore a new or \
+         changed row whose '{time}' is older than the retention, count a row again if '{time}' becomes newer, and stop at a null: add \
+         '{time}' to the key",
         input.name
     ))
 }

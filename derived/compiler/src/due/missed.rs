@@ -9,8 +9,8 @@ use common::version::{RangeSet, VersionMap};
 use protocol::catalog::{Catalog, FollowedInput};
 use std::time::Duration;
 
-/// Even a table that keeps up is behind for a moment when a window begins.
-const NORMAL_LAG: Duration = Duration::from_secs(10);
+/// Even a table that keeps up is behind its input for a moment. Reads of lifetime totals warn of a longer lag, and writes of a shorter one.
+pub const NORMAL_LAG: Duration = Duration::from_secs(10);
 
 /// How far lifetime totals are behind the retention of their input.
 struct Backlog<'a> {

@@ -38,10 +38,15 @@ pub fn write_notices(catalog: &Catalog, table: &Table, times: impl IntoIterator<
     }
     let mut totals = readers::totals_of(catalog, &table.name);
     totals.retain(|(name, _)| environment::of(name).is_empty());
-    let ignore = is_late && totals.iter().any(|(_, reader)| frozen_totals(reader, catalog, now).meets(earliest, Micros::MAX));
+    let reaches =
+        |windows: &dyn Fn(&Artifact) -> RangeSet| is_late && totals.iter().any(|(_, reader)| windows(reader).meets(earliest, Micros::MAX));
+    let ignore = reaches(&|reader| frozen_totals(reader, catalog, now));
+    // A row is also lost if its window freezes before the next run. A frozen window without results gets one run, which may be under way.
+    let may_ignore = !ignore && reaches(&|reader| due::frozen(reader, catalog, now.after(due::NORMAL_LAG)));
     let defer = is_ahead && totals.iter().filter_map(|(_, reader)| reader.window.as_ref()).any(|window| window.windows.next(now) <= latest);
     let effects = [
         ignore.then_some("ignore a written row, because a retention has frozen its window"),
+        may_ignore.then_some("may ignore a written row, because its window is frozen or about to freeze"),
         defer.then_some("do not count a written row yet, because its window is in the future"),
     ];
     effects.into_iter().flatten().map(|effect| format!("the lifetime totals of {} {effect}: check its time", table.name)).collect()
