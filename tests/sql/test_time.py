@@ -244,6 +244,26 @@ def test_a_write_warns_if_its_window_may_freeze_before_a_run(sql):
     sql.execute("drop materialized view call_totals")
 
 
+def test_a_write_warns_if_paused_totals_may_miss_it_today(server, sql):
+    def warns(who):
+        notices.clear()
+        sql.execute(f"insert into rides values ('{who}', to_timestamp({day + 86_399}), 1)")
+        return "lifetime totals of public.rides may ignore" in str(notices)
+
+    notices = []
+    sql.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    if (until_midnight := -time.time() % 86_400) < 120:
+        time.sleep(until_midnight + 1)
+    # That day freezes a second before midnight, while the totals still have their present window.
+    day = (int(time.time()) // 86_400 - 10) * 86_400
+    sql.execute(f"create table rides {COLUMNS} with (time_column = at, retention = '{11 * 86_400 - 1} seconds')")
+    sql.execute("create materialized view ride_totals with (expired = keep) as select who, count(*) as n from rides group by 1")
+    assert not warns("ann")
+    assert cli(server, "derived", "pause", "public.ride_totals")[0] == 0
+    assert warns("bob")
+    sql.execute("drop materialized view ride_totals")
+
+
 def test_a_write_warns_if_lifetime_totals_do_not_count_it_yet(server, sql):
     notices, warning = [], "do not count a written row yet"
     sql.add_notice_handler(lambda notice: notices.append(notice.message_primary))

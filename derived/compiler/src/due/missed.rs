@@ -9,7 +9,7 @@ use common::version::{RangeSet, VersionMap};
 use protocol::catalog::{Catalog, FollowedInput};
 use std::time::Duration;
 
-/// Even a table that keeps up is behind its input for a moment. Reads of lifetime totals warn of a longer lag, and writes of a shorter one.
+/// Even a table that keeps up is behind its input for a moment.
 pub const NORMAL_LAG: Duration = Duration::from_secs(10);
 
 /// How far lifetime totals are behind the retention of their input.

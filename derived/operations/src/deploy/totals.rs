@@ -28,6 +28,16 @@ fn may_count_expired_rows(artifact: &Artifact, catalog: &Catalog, now: Micros) -
     !frozen_totals(artifact, catalog, now).is_empty()
 }
 
+/// The time by which lifetime totals have counted a row that is written now, or else warn their readers that they may lack it.
+fn next_run(artifact: &Artifact, catalog: &Catalog, now: Micros) -> Micros {
+    let keeps_up = catalog.definition(&artifact.name).is_some_and(|definition| {
+        !definition.paused && catalog.cuts.stands_for(definition.table, now).is_none_or(|time| time.after(due::NORMAL_LAG) >= now)
+    });
+    // Reads do not warn of a window that freezes during the window of the last run.
+    let next_window = artifact.window.as_ref().filter(|_| !keeps_up).map(|window| window.windows.next(now));
+    next_window.unwrap_or(now).max(now.after(due::NORMAL_LAG))
+}
+
 /// The notices for a write to `table` that its totals in production do not count, or not yet. `times` are the event times of its rows.
 #[must_use]
 pub fn write_notices(catalog: &Catalog, table: &Table, times: impl IntoIterator<Item = Micros>, now: Micros) -> Vec<String> {
@@ -42,11 +52,11 @@ pub fn write_notices(catalog: &Catalog, table: &Table, times: impl IntoIterator<
         |windows: &dyn Fn(&Artifact) -> RangeSet| is_late && totals.iter().any(|(_, reader)| windows(reader).meets(earliest, Micros::MAX));
     let ignore = reaches(&|reader| frozen_totals(reader, catalog, now));
     // A row is also lost if its window freezes before the next run. A frozen window without results gets one run, which may be under way.
-    let may_ignore = !ignore && reaches(&|reader| due::frozen(reader, catalog, now.after(due::NORMAL_LAG)));
+    let may_ignore = !ignore && reaches(&|reader| due::frozen(reader, catalog, next_run(reader, catalog, now)));
     let defer = is_ahead && totals.iter().filter_map(|(_, reader)| reader.window.as_ref()).any(|window| window.windows.next(now) <= latest);
     let effects = [
         ignore.then_some("ignore a written row, because a retention has frozen its window"),
-        may_ignore.then_some("may ignore a written row, because its window is frozen or about to freeze"),
+        may_ignore.then_some("may ignore a written row, because its window may be frozen before a run counts it"),
         defer.then_some("do not count a written row yet, because its window is in the future"),
     ];
     effects.into_iter().flatten().map(|effect| format!("the lifetime totals of {} {effect}: check its time", table.name)).collect()
