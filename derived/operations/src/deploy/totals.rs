@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// An event time that is further in the future indicates a wrong clock or time unit.
-pub const MAX_CLOCK_SKEW: Duration = Duration::from_secs(600);
+pub const MAX_TIME_AHEAD: Duration = Duration::from_secs(600);
 
 /// The published windows of lifetime totals that are now frozen. Other definitions have none.
 fn frozen_totals(artifact: &Artifact, catalog: &Catalog, now: Micros) -> RangeSet {
@@ -42,7 +42,7 @@ fn next_run(artifact: &Artifact, catalog: &Catalog, now: Micros) -> Micros {
 #[must_use]
 pub fn write_notices(catalog: &Catalog, table: &Table, times: impl IntoIterator<Item = Micros>, now: Micros) -> Vec<String> {
     let (earliest, latest) = times.into_iter().fold((now, now), |(earliest, latest), time| (earliest.min(time), latest.max(time)));
-    let (is_late, is_ahead) = (earliest < now.before(MIN_TOTALS_WINDOW), latest > now.after(MAX_CLOCK_SKEW));
+    let (is_late, is_ahead) = (earliest < now.before(MIN_TOTALS_WINDOW), latest > now.after(MAX_TIME_AHEAD));
     if !is_late && !is_ahead {
         return Vec::new();
     }

@@ -6,7 +6,7 @@ use common::row::columnar::ColumnarRows;
 use common::row::packed::PackedRows;
 use common::schema::Table;
 use common::time::Micros;
-use operations::deploy::totals::{MAX_CLOCK_SKEW, write_notices};
+use operations::deploy::totals::{MAX_TIME_AHEAD, write_notices};
 
 impl Ingested {
     pub(super) fn count_packed(&mut self, table: &Table, rows: &PackedRows, cluster: &Cluster) {
@@ -22,7 +22,7 @@ impl Ingested {
 
     fn count(&mut self, table: &Table, times: impl Iterator<Item = Micros>, cluster: &Cluster) {
         let now = cluster.clock().now();
-        let (oldest, newest) = (table.max_age().map_or(Micros::MIN, |age| now.before(age)), now.after(MAX_CLOCK_SKEW));
+        let (oldest, newest) = (table.max_age().map_or(Micros::MIN, |age| now.before(age)), now.after(MAX_TIME_AHEAD));
         let counted = times.inspect(|time| {
             self.expired += u64::from(*time < oldest);
             self.ahead += u64::from(*time > newest);
