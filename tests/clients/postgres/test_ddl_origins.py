@@ -109,36 +109,6 @@ def test_project_files_drop_and_rename_columns(stele: Stele) -> None:
     assert [row.get("b") for row in stele.rest.get("/v1/tables/cols.t/rows")["rows"]] == [None, None, 9]
 
 
-def test_a_rollback_refuses_sql_that_reads_a_lost_column(stele: Stele, db: Connection) -> None:
-    def newest() -> str:
-        names = [environment["name"] for environment in stele.rest.get("/v1/environments")["environments"]]
-        return max((name for name in names if name.startswith("undo")), key=lambda name: int(name.removeprefix("undo")))
-
-    def roll_back(environment: str) -> None:
-        stele.rest.post(f"/v1/environments/{environment}/promote?partial=true", {})
-
-    db.execute("create schema lost; set search_path = lost; create table t (k text primary key, a bigint); insert into t values ('x', 1)")
-    db.execute("create materialized view m as select k, sum(a) as s from t group by k")
-    db.execute("create materialized view top as select max(s) as s from m")
-    db.execute("alter table t rename column a to b")
-    with pytest.raises(RestError, match="reads the column 'a' of 'lost.t'"):
-        roll_back(newest())
-    db.execute("alter table t rename column b to a")
-    db.execute("insert into t values ('y', 2)")
-    db.execute("refresh materialized view top")
-    assert db.execute("select s from top").fetchall() == [(2,)]
-
-    db.execute("drop materialized view top")
-    dropped = newest()
-    db.execute("create or replace materialized view m as select k, sum(a) as total from t group by k")
-    db.execute("refresh materialized view m")
-    with pytest.raises(RestError, match="reads the column 's' of 'lost.m'"):
-        roll_back(dropped)
-    roll_back(newest())
-    roll_back(dropped)
-    assert db.execute("select s from top").fetchall() == [(2,)]
-
-
 @pytest.mark.parametrize("way", ["apply", "rest", "wildcard"])
 def test_new_columns_leave_the_rows_of_views_alone(stele: Stele, db: Connection, way: str) -> None:
     def declare(columns: str, method: str, path: str) -> None:

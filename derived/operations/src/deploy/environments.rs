@@ -1,6 +1,7 @@
 //! Environment commands: list environments, promote one to production, roll a change back, and drop an environment.
 
 pub(crate) mod rollback;
+mod stale_readers;
 
 use super::{access_policy, apply};
 use cluster_client::Cluster;

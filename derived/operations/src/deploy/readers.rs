@@ -45,7 +45,7 @@ pub fn totals_before_shortening(catalog: &Catalog, spec: &TableSpec) -> Vec<Stri
 }
 
 /// Whether a definition reads this column of an input.
-fn reads_column(reader: &Artifact, table: &str, column: &str) -> bool {
+pub(super) fn reads_column(reader: &Artifact, table: &str, column: &str) -> bool {
     reader.input(table).is_some_and(|input| input.columns.as_ref().is_none_or(|read| read.iter().any(|name| name == column)))
 }
 

@@ -1,5 +1,6 @@
 //! Rollback planning: the catalog goes in, and what each rollback would restore and leave comes out.
 
+use super::stale_readers::Restorable;
 use common::Result;
 use common::ids::TableId;
 use common::schema::{GRACE_PERIOD, Table, TableSpec};
@@ -39,9 +40,10 @@ pub fn plan_rollbacks(catalog: &Catalog, now: Micros) -> Result<Vec<RollbackPlan
             changes.entry(number).and_modify(|(_, first): &mut (&str, Micros)| *first = at.min(*first)).or_insert((name, at));
         }
     }
-    let newest = changes.keys().next_back().copied();
+    let (newest, restorable) = (changes.keys().next_back().copied(), Restorable::of(catalog));
     let plan = |(number, (name, at)): (u64, (&str, Micros))| {
         let mut plan = RollbackPlan::of(catalog, name, now)?;
+        plan.irreversible.extend(restorable.stale_readers(name));
         let is_pending = |built: &Definition| built.applied_at == at || (built.applied_at > at && Some(number) == newest);
         for built in catalog.definitions.values().filter(|built| built.environment() == NEXT && is_pending(built)) {
             let name = split(&built.name).1;

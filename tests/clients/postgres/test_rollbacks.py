@@ -1,0 +1,146 @@
+"""Rollbacks between a definition and its readers, when only one of them is restored."""
+
+from collections.abc import Iterator
+
+import pytest
+from harness.rest import RestError, wait_for
+from support import servers
+from support.servers import Stele
+from wire_tables import Connection
+
+# The kind of `m`, its earlier and later values, and the part of it that an error names.
+CHANGES = {
+    "new_column": ("materialized view", "a as other", "a as other, a as s", "the column 's' of new_column.m"),
+    "new_type": ("materialized view", "a / 4.0::float8 as s", "a as s", "the column 's' of new_type.m"),
+    "new_sql": ("view", "a as s", "a * 10 as s", "the SQL of new_sql.m"),
+}
+
+
+@pytest.fixture
+def stele(binary: str, tmp_path) -> Iterator[Stele]:
+    """A server for each test, because the newest change must be its own."""
+    with servers.up(binary, tmp_path) as server:
+        yield server
+
+
+def newest(stele: Stele) -> str:
+    names = [environment["name"] for environment in stele.rest.get("/v1/environments")["environments"]]
+    return max((name for name in names if name.startswith("undo")), key=lambda name: int(name.removeprefix("undo")))
+
+
+def roll_back(stele: Stele, environment: str, partial: bool = False) -> None:
+    stele.rest.post(f"/v1/environments/{environment}/promote?partial={str(partial).lower()}", {})
+
+
+def create_table(db: Connection, schema: str) -> None:
+    db.execute(f"create schema {schema}; set search_path = {schema}")
+    db.execute("create table t (k text primary key, a bigint); insert into t values ('x', 1)")
+
+
+def define(stele: Stele, db: Connection, kind: str, name: str, query: str) -> None:
+    db.execute(f"create or replace {kind} {name} as {query}")
+    wait_for("the rebuild", lambda: all(one["name"] != "next" for one in stele.rest.get("/v1/environments")["environments"]))
+
+
+def assert_top_follows(db: Connection) -> None:
+    db.execute("insert into t values ('y', 2)")
+    db.execute("refresh materialized view top")
+    assert db.execute("select s from top").fetchall() == db.execute("select max(s) from m").fetchall()
+
+
+@pytest.mark.parametrize("reader", ["materialized view", "view"])
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_rollback_names_a_later_reader(stele: Stele, db: Connection, change: str, reader: str) -> None:
+    kind, earlier, later, part = CHANGES[change]
+    create_table(db, change)
+    for values in earlier, later:
+        define(stele, db, kind, "m", f"select k, {values} from t")
+    replaced = newest(stele)
+    define(stele, db, reader, "top", "select max(s) as s from m")
+    before = db.execute("select * from m").fetchall()
+    with pytest.raises(RestError, match=f"{change}.top, compiled for {part}"):
+        roll_back(stele, replaced)
+    assert db.execute("select * from m").fetchall() == before
+
+    assert f"remains: {change}.top" in stele.cli("derived", "rollback", "--partial", replaced)
+    assert db.execute("select * from m").fetchall() != before
+    if change != "new_column":
+        define(stele, db, reader, "top", "select max(s) as s from m")
+        assert db.execute("select s from top").fetchall() == db.execute("select max(s) from m").fetchall()
+
+
+@pytest.mark.parametrize("change", ["new_type", "new_sql"])
+def test_a_restored_reader_needs_the_input_that_it_had(stele: Stele, db: Connection, change: str) -> None:
+    kind, earlier, later, part = CHANGES[change]
+    create_table(db, change)
+    define(stele, db, kind, "m", f"select k, {earlier} from t")
+    define(stele, db, "materialized view", "top", "select max(s) as s from m")
+    db.execute("drop materialized view top")
+    dropped = newest(stele)
+    define(stele, db, kind, "m", f"select k, {later} from t")
+    with pytest.raises(RestError, match=f"a later change of {part}"):
+        roll_back(stele, dropped)
+    roll_back(stele, newest(stele))
+    roll_back(stele, dropped)
+    assert_top_follows(db)
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_readers_that_fit_do_not_stop_a_rollback(stele: Stele, db: Connection, change: str) -> None:
+    kind, earlier, later, _ = CHANGES[change]
+    create_table(db, change)
+    define(stele, db, kind, "m", f"select k, {earlier} from t")
+    define(stele, db, "materialized view", "top", "select count(*) as n from m" if change == "new_column" else "select max(s) as s from m")
+    define(stele, db, kind, "m", f"select k, {later} from t")
+    replaced = newest(stele)
+    if kind != "view":
+        define(stele, db, "materialized view", "names", "select max(k) as k from m")
+    roll_back(stele, replaced)
+    if change != "new_column":
+        assert_top_follows(db)
+    if kind != "view":
+        db.execute("insert into t values ('z', 0)")
+        db.execute("refresh materialized view names")
+        assert db.execute("select k from names").fetchall() == [("z",)]
+
+
+def test_the_layout_of_a_view_does_not_stop_a_rollback(stele: Stele, db: Connection) -> None:
+    create_table(db, "layout")
+    for query in "select k, a as s from layout.t", "SELECT k,  a AS s FROM layout.t":
+        stele.apply({"derived/m.yaml": f"{{name: layout.m, kind: view, sql: '{query}'}}"})
+    define(stele, db, "materialized view", "top", "select max(s) as s from m")
+    roll_back(stele, newest(stele))
+    assert_top_follows(db)
+
+
+def test_a_rollback_of_a_seed_names_a_later_reader(stele: Stele) -> None:
+    stele.apply({"seeds/codes.csv": "code,label\n1,one\n", "derived/labels.yaml": "{name: out.labels, sql: select label from seeds.codes}"})
+    stele.apply(
+        {"seeds/codes.csv": "code,label,rank\n1,one,7\n", "derived/ranks.yaml": "{name: out.ranks, sql: select rank from seeds.codes}"}
+    )
+    wait_for("the reader", lambda: stele.rest.sql("select rank from out.ranks") == [[7]])
+    with pytest.raises(RestError, match="out.ranks, compiled for the column 'rank' of seeds.codes"):
+        roll_back(stele, newest(stele))
+
+
+def test_a_rollback_refuses_sql_that_reads_a_lost_column(stele: Stele, db: Connection) -> None:
+    db.execute("create schema lost; set search_path = lost; create table t (k text primary key, a bigint); insert into t values ('x', 1)")
+    db.execute("create materialized view m as select k, sum(a) as s from t group by k")
+    db.execute("create materialized view top as select max(s) as s from m")
+    db.execute("alter table t rename column a to b")
+    with pytest.raises(RestError, match="reads the column 'a' of 'lost.t'"):
+        roll_back(stele, newest(stele), partial=True)
+    db.execute("alter table t rename column b to a")
+    db.execute("insert into t values ('y', 2)")
+    db.execute("refresh materialized view top")
+    assert db.execute("select s from top").fetchall() == [(2,)]
+
+    db.execute("drop materialized view top")
+    dropped = newest(stele)
+    db.execute("create or replace materialized view m as select k, sum(a) as total from t group by k")
+    db.execute("refresh materialized view m")
+    with pytest.raises(RestError, match="reads the column 's' of 'lost.m'"):
+        roll_back(stele, dropped, partial=True)
+    roll_back(stele, newest(stele), partial=True)
+    roll_back(stele, dropped, partial=True)
+    assert db.execute("select s from top").fetchall() == [(2,)]
