@@ -10,9 +10,9 @@ from wire_tables import Connection
 
 # The kind of `m`, its earlier and later values, and the part of it that an error names.
 CHANGES = {
-    "new_column": ("materialized view", "a as other", "a as other, a as s", "the column 's' of new_column.m"),
-    "new_type": ("materialized view", "a / 4.0::float8 as s", "a as s", "the column 's' of new_type.m"),
-    "new_sql": ("view", "a as s", "a * 10 as s", "the SQL of new_sql.m"),
+    "new_column": ("materialized view", "a as other", "a as other, a as s", "column 's' of new_column.m"),
+    "new_type": ("materialized view", "a / 4.0::float8 as s", "a as s", "column 's' of new_type.m"),
+    "new_sql": ("view", "a as s", "a * 10 as s", "SQL of new_sql.m"),
 }
 
 
@@ -58,7 +58,7 @@ def test_a_rollback_names_a_later_reader(stele: Stele, db: Connection, change: s
     replaced = newest(stele)
     define(stele, db, reader, "top", "select max(s) as s from m")
     before = db.execute("select * from m").fetchall()
-    with pytest.raises(RestError, match=f"{change}.top, compiled for {part}"):
+    with pytest.raises(RestError, match=f"{change}.top, which .* {part}"):
         roll_back(stele, replaced)
     assert db.execute("select * from m").fetchall() == before
 
@@ -78,7 +78,7 @@ def test_a_restored_reader_needs_the_input_that_it_had(stele: Stele, db: Connect
     db.execute("drop materialized view top")
     dropped = newest(stele)
     define(stele, db, kind, "m", f"select k, {later} from t")
-    with pytest.raises(RestError, match=f"a later change of {part}"):
+    with pytest.raises(RestError, match=f"the change of the {part}"):
         roll_back(stele, dropped)
     roll_back(stele, newest(stele))
     roll_back(stele, dropped)
@@ -104,6 +104,53 @@ def test_readers_that_fit_do_not_stop_a_rollback(stele: Stele, db: Connection, c
         assert db.execute("select k from names").fetchall() == [("z",)]
 
 
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_reader_is_named_again_after_a_rollback_of_a_rollback(stele: Stele, db: Connection, change: str) -> None:
+    kind, earlier, later, part = CHANGES[change]
+    create_table(db, change)
+    for values in earlier, later:
+        define(stele, db, kind, "m", f"select k, {values} from t")
+    define(stele, db, "materialized view", "top", "select max(s) as s from m")
+    roll_back(stele, newest(stele), partial=True)
+    roll_back(stele, newest(stele), partial=change == "new_type")
+    assert_top_follows(db)
+    with pytest.raises(RestError, match=f"{change}.top, which .* {part}"):
+        roll_back(stele, newest(stele))
+
+
+def test_a_restored_reader_needs_its_views(stele: Stele, db: Connection) -> None:
+    create_table(db, "gone")
+    db.execute("create view inner_view as select k, a from t")
+    db.execute("create view m as select k, a as s from inner_view where now() is not null")
+    define(stele, db, "materialized view", "top", "select max(s) as s from m")
+    steps = ["drop materialized view top", "create or replace view inner_view as select k, a + 1 as a from t", "drop view m"]
+    changes = []
+    for statement in steps:
+        db.execute(statement)
+        changes.append(newest(stele))
+    with pytest.raises(RestError, match="the earlier gone.top"):
+        roll_back(stele, changes[0])
+    for change in reversed(changes):
+        roll_back(stele, change)
+    assert_top_follows(db)
+
+    db.execute("drop materialized view top")
+    dropped = newest(stele)
+    db.execute("drop view m")
+    with pytest.raises(RestError, match="the removal of the view gone.m"):
+        roll_back(stele, dropped)
+
+
+def test_a_rollback_names_a_project_reader_that_had_the_old_sql_of_a_view(stele: Stele, db: Connection) -> None:
+    files = {"derived/top.yaml": "{name: other.top, kind: view, sql: select max(s) as s from other.m}"}
+    create_table(db, "other")
+    for values in "a as s", "a + 1 as s":
+        define(stele, db, "view", "m", f"select k, {values} from t")
+        stele.apply(files)
+    with pytest.raises(RestError, match="the change of the SQL of other.m"):
+        roll_back(stele, newest(stele))
+
+
 def test_the_layout_of_a_view_does_not_stop_a_rollback(stele: Stele, db: Connection) -> None:
     create_table(db, "layout")
     for query in "select k, a as s from layout.t", "SELECT k,  a AS s FROM layout.t":
@@ -119,7 +166,7 @@ def test_a_rollback_of_a_seed_names_a_later_reader(stele: Stele) -> None:
         {"seeds/codes.csv": "code,label,rank\n1,one,7\n", "derived/ranks.yaml": "{name: out.ranks, sql: select rank from seeds.codes}"}
     )
     wait_for("the reader", lambda: stele.rest.sql("select rank from out.ranks") == [[7]])
-    with pytest.raises(RestError, match="out.ranks, compiled for the column 'rank' of seeds.codes"):
+    with pytest.raises(RestError, match="out.ranks, which .* column 'rank' of seeds.codes"):
         roll_back(stele, newest(stele))
 
 

@@ -1,6 +1,6 @@
 //! The readers that a rollback would leave compiled for another version of an input. A rollback compiles nothing.
 //!
-//! Such a reader fails, casts its results to the wrong type, or goes on with the SQL of a view that no longer exists.
+//! Such a reader fails, casts its results to the wrong type, or goes on with SQL that its view no longer has.
 
 use crate::deploy::readers;
 use common::schema::{Table, TableSpec};
@@ -9,9 +9,12 @@ use derived::Artifact;
 use protocol::catalog::{Catalog, Definition};
 use protocol::environment::undo::Effect;
 use protocol::environment::{self, NEXT, UNDO, split};
+use sql_dialect::parse::{RUN_TIME, WINDOW_END};
 use std::collections::BTreeMap;
 
-const CONSEQUENCE: &str = "it fails or has wrong rows until it is applied or replaced again";
+/// The text that [`sql_dialect::parse::with_views`] puts around the query of a reader of views.
+const BEFORE_QUERY: &str = "\nSELECT * FROM (\n";
+const AFTER_QUERY: &str = "\n) AS _reader";
 
 /// A version of a derived table, a view or a seed.
 struct Version<'a> {
@@ -48,6 +51,15 @@ impl<'a> Version<'a> {
         }
     }
 
+    /// Whether the SQL of `reader` shows that it was compiled for this version of a view. A rewritten query shows nothing.
+    fn is_inlined_in(&self, reader: &Artifact) -> bool {
+        self.view().is_some_and(|view| {
+            let inner = view.sql.trim_end_matches(AFTER_QUERY);
+            let query = inner.rsplit_once(BEFORE_QUERY).filter(|_| inner != view.sql).map_or(inner, |(_, query)| query);
+            reader.sql.replace(WINDOW_END, RUN_TIME).contains(&format!("(\n{query}\n)"))
+        })
+    }
+
     /// Its columns that `other` lacks, or has with another type.
     fn lost_columns(&self, other: &Self) -> impl Iterator<Item = &String> {
         let (spec, other) = (self.spec(), other.spec());
@@ -55,14 +67,18 @@ impl<'a> Version<'a> {
         names.filter(|name| spec.type_of(name) != other.type_of(name))
     }
 
-    /// The part of this version of `input` on which `reader` relies, if `other` differs in it.
-    fn difference(&self, other: &Self, input: &str, reader: &Artifact) -> Option<String> {
-        if self.view().is_none() && other.view().is_none() {
-            let column = self.lost_columns(other).find(|column| readers::reads_column(reader, input, column))?;
-            return Some(format!("the column '{column}' of {input}"));
+    /// The part of this version of `input` that `reader` relies on and `other` lacks.
+    ///
+    /// Without `is_likely_input`, only the reader's own definition can show that it was compiled for this version.
+    fn difference(&self, other: &Self, input: &str, reader: &Artifact, is_likely_input: bool) -> Option<String> {
+        if self.view().is_some() || other.view().is_some() {
+            let relies = (is_likely_input || self.is_inlined_in(reader)) && !other.is_inlined_in(reader);
+            return (relies && self.is_another_view(other)).then(|| format!("SQL of {input}"));
         }
-        let is_inlined = other.view().is_some_and(|view| reader.sql.contains(&format!("(\n{}\n)", view.sql)));
-        (self.is_another_view(other) && !is_inlined).then(|| format!("the SQL of {input}"))
+        let listed = reader.input(input).and_then(|input| input.columns.as_ref());
+        let is_missing = |column: &String| other.spec().type_of(column).is_none() && listed.is_some_and(|read| read.contains(column));
+        let relies = |column: &&String| is_missing(column) || (is_likely_input && readers::reads_column(reader, input, column));
+        self.lost_columns(other).find(relies).map(|column| format!("column '{column}' of {input}"))
     }
 }
 
@@ -95,37 +111,45 @@ impl<'a> Restorable<'a> {
 
     /// The stale readers after the rollback of `environment`.
     pub(super) fn stale_readers(&self, environment: &str) -> Vec<Effect> {
-        let restored =
-            self.versions.iter().filter_map(|(name, retired)| Some((name, retired.iter().find(|old| old.environment == environment)?)));
-        restored.flat_map(|(name, old)| self.later_readers(name, old).into_iter().chain(self.later_input(name, old))).collect()
+        let restored = self.versions.keys().filter_map(|name| Some((name, self.restored(environment, name)?)));
+        restored.flat_map(|(name, old)| self.staying_readers(name, old).into_iter().chain(self.staying_input(name, old))).collect()
     }
 
-    fn restores(&self, environment: &str, name: &str) -> bool {
-        self.versions.get(name).is_some_and(|retired| retired.iter().any(|old| old.environment == environment))
+    fn restored(&self, environment: &str, name: &str) -> Option<&Retired<'a>> {
+        self.versions.get(name)?.iter().find(|old| old.environment == environment)
     }
 
-    /// The readers that were compiled after `old` was replaced, and stay.
-    fn later_readers(&self, input: &str, old: &Retired<'_>) -> Vec<Effect> {
+    /// The readers that stay, and do not fit `old`.
+    fn staying_readers(&self, input: &str, old: &Retired<'_>) -> Vec<Effect> {
         let differs = |now: &Version<'_>| now.is_another_view(&old.version) || now.lost_columns(&old.version).next().is_some();
         let Some(serving) = Version::serving(self.catalog, input).filter(differs) else { return Vec::new() };
         let effect = |(name, reader): (String, Artifact)| {
-            let is_later = self.catalog.definition(&name)?.applied_at >= old.at;
-            let stays = matches!(environment::of(&name), "" | NEXT) && !self.restores(old.environment, &reader.name);
-            let part = serving.difference(&old.version, input, &reader).filter(|_| is_later && stays)?;
-            Some(Effect::on(&reader.name, format!("{}, compiled for {part} as it is before the rollback ({CONSEQUENCE})", reader.name)))
+            let stays = matches!(environment::of(&name), "" | NEXT) && self.restored(old.environment, &reader.name).is_none();
+            let definition = self.catalog.definition(&name).filter(|_| stays)?;
+            // A rollback of a rollback retires `old` anew, but the tables keep their order.
+            let is_later =
+                definition.applied_at >= old.at || (old.version.table.id < serving.table.id && serving.table.id < definition.table);
+            let part = serving.difference(&old.version, input, &reader, is_later)?;
+            Some(Effect::on(&reader.name, format!("{}, which would fail or have wrong rows without the present {part}", reader.name)))
         };
         readers::of(self.catalog, input).into_iter().filter_map(effect).collect()
     }
 
-    /// An input of `old` that has changed since `old` was replaced, and stays.
-    fn later_input(&self, name: &str, old: &Retired<'_>) -> Option<Effect> {
+    /// An input that stays, and does not fit `old`.
+    fn staying_input(&self, name: &str, old: &Retired<'_>) -> Option<Effect> {
         let reader = old.version.artifact.as_ref()?;
-        let part = reader.dependencies().iter().filter(|input| !self.restores(old.environment, input)).find_map(|input| {
-            let then = &self.versions.get(input)?.iter().find(|replaced| replaced.at > old.at)?.version;
+        let conflict = |input: &String| {
+            let Some(serving) = Version::serving(self.catalog, input) else {
+                // The master refuses a missing table.
+                return reader.views.contains(input).then(|| format!("the removal of the view {input}, which the earlier {name} reads"));
+            };
+            let retired = self.versions.get(input)?;
             // An older table serves again if the later change has been rolled back already.
-            let serving = Version::serving(self.catalog, input).filter(|now| now.table.id >= then.table.id)?;
-            then.difference(&serving, input, reader)
-        })?;
-        Some(Effect::on(name, format!("a later change of {part}, for which the earlier {name} is not compiled ({CONSEQUENCE})")))
+            let then = retired.iter().find(|was| was.at > old.at).filter(|was| was.version.table.id <= serving.table.id).map(|was| was.at);
+            let part = retired.iter().find_map(|was| was.version.difference(&serving, input, reader, Some(was.at) == then))?;
+            Some(format!("the change of the {part}, with which the earlier {name} would fail or have wrong rows"))
+        };
+        let text = reader.dependencies().iter().filter(|input| self.restored(old.environment, input).is_none()).find_map(conflict)?;
+        Some(Effect::on(name, text))
     }
 }
