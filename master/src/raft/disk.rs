@@ -14,6 +14,8 @@ const LARGE: TableDefinition<&str, &[u8]> = TableDefinition::new("large");
 pub(super) const SNAPSHOT: &str = "snapshot";
 const FILE: &str = "raft.redb";
 const LOCK: &str = "lock";
+/// redb's default of 1 GiB would keep a copy of the whole log and snapshot. Only the newest entries are read often.
+const CACHE_BYTES: usize = 8 << 20;
 
 /// A master's data folder: one redb file, under an exclusive lock that lives as long as this does.
 /// Calls block for as long as an fsync takes.
@@ -52,7 +54,7 @@ impl Disk {
             }
             std::fs::TryLockError::Error(e) => failed(&e),
         })?;
-        let db = Database::create(folder.join(FILE)).map_err(|e| failed(&e))?;
+        let db = builder().create(folder.join(FILE)).map_err(|e| failed(&e))?;
         let disk = Self::of(db, Some(lock))?;
         File::open(folder).and_then(|f| f.sync_all()).map_err(|e| failed(&e))?;
         Ok(disk)
@@ -63,7 +65,7 @@ impl Disk {
     /// # Errors
     /// `Unavailable` or `Corrupt` if it cannot be opened.
     pub fn in_memory(file: impl StorageBackend) -> Result<Self> {
-        let db = Builder::new().create_with_backend(file).map_err(|e| Error::unavailable(format!("cannot open the Raft file: {e}")))?;
+        let db = builder().create_with_backend(file).map_err(|e| Error::unavailable(format!("cannot open the Raft file: {e}")))?;
         Self::of(db, None)
     }
 
@@ -171,6 +173,12 @@ impl Disk {
     }
 }
 
+fn builder() -> Builder {
+    let mut builder = Builder::new();
+    builder.set_cache_size(CACHE_BYTES);
+    builder
+}
+
 fn set(txn: &WriteTransaction, values: &[(&str, &[u8])]) -> Result<(), redb::Error> {
     for (key, value) in values {
         txn.open_table(table_of(key))?.insert(*key, *value)?;
@@ -193,7 +201,7 @@ mod tests {
     use redb::backends::InMemoryBackend;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    /// A file in memory that counts the bytes written to it.
+    /// A file in memory that counts the bytes read from it and written to it.
     #[derive(Debug)]
     struct Counted(InMemoryBackend, Arc<AtomicUsize>);
 
@@ -203,6 +211,7 @@ mod tests {
         }
 
         fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+            self.1.fetch_add(out.len(), Ordering::Relaxed);
             self.0.read(offset, out)
         }
 
@@ -232,6 +241,18 @@ mod tests {
         }
         assert!(written.load(Ordering::Relaxed) < snapshot.len(), "{written:?} bytes for ten entries");
         assert_eq!(disk.get(SNAPSHOT).unwrap(), Some(snapshot));
+    }
+
+    #[test]
+    fn a_long_log_is_not_kept_in_memory() {
+        let (moved, entry) = (Arc::new(AtomicUsize::new(0)), vec![7; 60 << 10]);
+        let disk = Disk::in_memory(Counted(InMemoryBackend::new(), moved.clone())).unwrap();
+        let entries = Vec::from_iter((0..3 * CACHE_BYTES / entry.len()).map(|index| (index as u64, entry.clone())));
+        disk.change_log(&LogChange::Append(&entries), &[]).unwrap();
+        disk.entries(.., usize::MAX).unwrap();
+        moved.store(0, Ordering::Relaxed);
+        assert_eq!(disk.entries(.., usize::MAX).unwrap().len(), entries.len());
+        assert!(moved.load(Ordering::Relaxed) > CACHE_BYTES, "only {moved:?} bytes came from the file");
     }
 
     #[test]
