@@ -1,10 +1,11 @@
 """Rollbacks between a definition and its readers, when only one of them is restored."""
 
+import re
 from collections.abc import Iterator
 
 import pytest
 from harness.rest import RestError, wait_for
-from support import servers
+from support import programs, servers
 from support.servers import Stele
 from wire_tables import Connection
 
@@ -30,6 +31,10 @@ def newest(stele: Stele) -> str:
 
 def roll_back(stele: Stele, environment: str, partial: bool = False) -> None:
     stele.rest.post(f"/v1/environments/{environment}/promote?partial={str(partial).lower()}", {})
+
+
+def warnings_of_a_rollback(stele: Stele) -> str:
+    return programs.run("bash", "-c", '"$0" derived rollback 2>&1 >/dev/null', stele.binary, env=stele.env)
 
 
 def create_table(db: Connection, schema: str) -> None:
@@ -191,3 +196,29 @@ def test_a_rollback_refuses_sql_that_reads_a_lost_column(stele: Stele, db: Conne
     roll_back(stele, newest(stele), partial=True)
     roll_back(stele, dropped, partial=True)
     assert db.execute("select s from top").fetchall() == [(2,)]
+
+
+@pytest.mark.parametrize(
+    ("kind", "later"),
+    [("view", "comment on view m is 'tenfold'"), ("materialized view", "create index on m (s)"), ("materialized view", None)],
+)
+def test_a_rollback_warns_of_later_changes_that_it_undoes(stele: Stele, db: Connection, kind: str, later: str | None) -> None:
+    create_table(db, "noted")
+    for values in "a as s", "a * 10 as s":
+        define(stele, db, kind, "m", f"select k, {values} from t")
+    db.execute(later or "comment on table t is 'not restored'")
+    additions = "select description from pg_description union all select indexname from pg_indexes where tablename = 'm' order by 1"
+    before = db.execute(additions).fetchall()
+    assert ("also undone any later change of noted.m" in warnings_of_a_rollback(stele)) == bool(later)
+    assert (db.execute(additions).fetchall() != before) == bool(later)
+    assert not warnings_of_a_rollback(stele)
+    assert db.execute(additions).fetchall() == before
+
+
+def test_changes_are_listed_in_their_order(stele: Stele, db: Connection) -> None:
+    create_table(db, "listed")
+    for number in range(12):
+        db.execute(f"create or replace view m as select a + {number} as s from t")
+    numbers = [int(number) for number in re.findall(r"undo(\d+)", stele.cli("derived", "env", "list"))]
+    assert min(numbers) < 10 < max(numbers)
+    assert numbers == sorted(numbers)

@@ -119,10 +119,14 @@ fn named(all: Vec<EnvironmentView>, name: &str) -> Result<EnvironmentView> {
     }
 }
 
-/// The number behind `undo` grows with every change.
+/// The number behind `undo`, which grows with every change.
+fn change_number(environment: &str) -> Option<u64> {
+    environment.strip_prefix(UNDO)?.parse().ok()
+}
+
 fn newest(all: &Environments) -> Option<String> {
     let names = all.environments.iter().map(|e| &e.name).chain(all.rollbacks.iter().map(|change| &change.environment));
-    names.filter_map(|name| Some((name.strip_prefix(UNDO)?.parse::<u64>().ok()?, name))).max().map(|(_, name)| name.clone())
+    names.filter_map(|name| Some((change_number(name)?, name))).max().map(|(_, name)| name.clone())
 }
 
 async fn promote(client: &Client, environment: &str, partial: bool, yes: bool, json: bool) -> Result<()> {
@@ -147,6 +151,7 @@ async fn promote(client: &Client, environment: &str, partial: bool, yes: bool, j
             bail!("{environment} is not promoted: {stuck}");
         }
     }
+    change.overwritten.iter().for_each(|effect| eprintln!("warning: this has also undone {effect}; another rollback restores it"));
     let remains: Vec<_> = change.irreversible.into_iter().chain(change.kept).collect();
     if json {
         println!("{:#}", serde_json::json!({ "promoted": environment, "tables": names, "remains": remains }));
@@ -164,12 +169,13 @@ fn show_all(Environments { environments: all, rollbacks, .. }: &Environments, js
         println!("{}", serde_json::to_string_pretty(all)?);
         return Ok(());
     }
+    let mut rows = Vec::from_iter(all.iter().map(|e| (&e.name, e.seeds.len() + e.tables.len(), e.until.clone())));
+    let of_sources = rollbacks.iter().filter(|change| !change.sources.is_empty() && all.iter().all(|e| e.name != change.environment));
+    rows.extend(of_sources.map(|change| (&change.environment, change.sources.len(), None)));
+    rows.sort_by_key(|(name, ..)| change_number(name));
     let mut grid = Grid::with(&["environment", ">tables", "kept until"]);
-    for e in all {
-        grid.push(vec![e.name.clone(), (e.seeds.len() + e.tables.len()).to_string(), e.until.clone().unwrap_or_default()]);
-    }
-    for change in rollbacks.iter().filter(|change| !change.sources.is_empty() && all.iter().all(|e| e.name != change.environment)) {
-        grid.push(vec![change.environment.clone(), change.sources.len().to_string(), String::new()]);
+    for (name, tables, until) in rows {
+        grid.push(vec![name.clone(), tables.to_string(), until.unwrap_or_default()]);
     }
     print!("{}", grid.render("", 120));
     Ok(())

@@ -45,6 +45,9 @@ pub struct RollbackView {
     pub irreversible: Vec<String>,
     /// The additions of the change, which stay.
     pub kept: Vec<String>,
+    /// The later changes that the rollback undoes too, because it restores a definition as a whole.
+    #[serde(default)]
+    pub overwritten: Vec<String>,
 }
 
 impl RollbackView {
@@ -56,7 +59,13 @@ impl RollbackView {
             irreversible.push("changes to other tables".into());
         }
         let sources = plan.sources.iter().map(|(_, spec)| spec.name.clone()).filter(|name| caller.sees(name)).collect();
-        Self { environment: plan.environment.clone(), sources, irreversible, kept: texts(&plan.kept) }
+        Self {
+            environment: plan.environment.clone(),
+            sources,
+            irreversible,
+            kept: texts(&plan.kept),
+            overwritten: texts(&plan.overwritten),
+        }
     }
 }
 
@@ -119,8 +128,8 @@ fn check_rollback(app: &App, environment: &str, is_partial: bool) -> common::Res
     authorized::check_deploy(app, |rights| plan.sources.iter().try_for_each(|(_, spec)| rights.check_table(spec, "")))?;
     if !is_partial && !plan.irreversible.is_empty() {
         return Err(Error::refused(format!(
-            "nothing was rolled back, because this would remain of {environment}: {}. Apply the earlier files, or roll back the rest with \
-             --partial",
+            "nothing was rolled back, because this would remain of {environment}: {}. Apply the earlier files or SQL, or roll back \
+             the rest with --partial",
             RollbackView::of(plan, &authorized::caller(app)).irreversible.join("; ")
         )));
     }

@@ -23,6 +23,8 @@ pub struct RollbackPlan {
     pub irreversible: Vec<Effect>,
     /// The additions of the change, which stay.
     pub kept: Vec<Effect>,
+    /// The later changes that are lost too, because a definition is restored as a whole.
+    pub overwritten: Vec<Effect>,
 }
 
 /// The plans for all changes that can be rolled back at `now`, oldest first.
@@ -59,10 +61,13 @@ impl RollbackPlan {
     fn of(catalog: &Catalog, environment: &str, now: Micros) -> Result<Self> {
         let record = catalog.record(&undo::key(environment)).map(|record| record.parse::<UndoRecord>()).transpose()?;
         let UndoRecord { sources, irreversible, kept } = record.unwrap_or_default();
-        let mut plan = Self { environment: environment.to_owned(), sources: Vec::new(), irreversible, kept };
+        let mut plan = Self { environment: environment.to_owned(), irreversible, kept, ..Self::default() };
         sources.iter().for_each(|change| plan.add_source(catalog, change, now));
         for member in catalog.retired.values().filter(|member| member.environment() == environment) {
             let name = split(&member.name).1;
+            if catalog.definition(&name).is_some_and(|serving| serving.applied_at > member.applied_at) {
+                plan.overwritten.push(Effect::on(&name, format!("any later change of {name}, including comments, indexes and options")));
+            }
             let in_place = catalog.table(&name).filter(|table| table.id == member.table);
             // Only a table with an age limit can have lost rows. A promotion reports a definition that does not decode.
             let in_place = in_place.filter(|table| table.max_age().is_some());
