@@ -4,7 +4,7 @@ import os
 
 import pytest
 from harness import processes
-from harness.rest import RestError
+from harness.rest import RestError, wait_for
 from support import servers
 
 PREVIOUS = os.environ.get("STELE_TEST_PREVIOUS_BINARY")
@@ -42,6 +42,8 @@ def test_an_upgrade_recomputes_no_table(binary, tmp_path):
         execute(old, "create table orders (id int primary key, buyer int, amount numeric(10, 2), at timestamp, note text)")
         execute(old, ORDERS.format(1, ROWS), *(f"create materialized view {name} as {query}" for name, query in VIEWS.items()))
         settled(old)
+        # It is built in the background. Until it is ready, the join and the window function are rebuilt in any release.
+        wait_for("the automatic index", lambda: old.rest.sql("select state from system.indexes") == [["ready"]])
         before = old.rest.sql(runs)
     with processes.up(binary, tmp_path) as new:
         execute(new, *(f"create or replace materialized view {name} as {query}" for name, query in VIEWS.items()))
