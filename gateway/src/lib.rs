@@ -43,5 +43,5 @@ pub use control_plane::ControlPlane;
 pub use rest::consistency::NOTICE_HEADER;
 pub use rest::late_error::ERROR_KEY_HEADER;
 pub use rest::routes::sql::write::COMMAND_HEADER;
-pub use server::Gateway;
+pub use server::{Gateway, Migrate};
 pub use telemetry::host_name;

@@ -12,6 +12,7 @@ use axum::Router;
 use cluster_client::Cluster;
 use common::threads::Pool;
 use common::{Error, Result};
+use futures::future::BoxFuture;
 use operations::{repair_suspects, verify_daily};
 use protocol::config::GatewayConfig;
 use protocol::runtime::RuntimeEnv;
@@ -36,6 +37,9 @@ const MIN_QUERY_MEMORY_BYTES: u64 = 128 << 20;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a shutdown waits for the runner to release its claims. Unreleased claims expire.
 const RUNNER_STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Migrates the catalog before the gateway uses it, and returns the task that keeps it migrated.
+pub type Migrate = fn(Arc<Cluster>, Sql) -> BoxFuture<'static, BoxFuture<'static, ()>>;
 
 /// A running gateway.
 pub struct Gateway {
@@ -63,20 +67,15 @@ impl Gateway {
     ///
     /// `shares` bounds the memory of the runner and of the gateway's own queries in a container.
     ///
-    /// # Errors
-    /// `Unavailable` if no master answers within 30 s or the address is taken; `InvalidArgument` for an invalid setting.
-    pub async fn start_in(config: GatewayConfig, env: &RuntimeEnv, shares: Option<MemoryShares>) -> Result<Self> {
-        Self::start_with(config, env, shares, |_| Router::new()).await
-    }
-
-    /// As [`Self::start_in`], and serves the routes and gRPC methods of `services` on the same port. Each needs an access rule.
+    /// The routes and gRPC methods of `services` are served on the same port. Each needs an access rule.
     ///
     /// # Errors
-    /// As there.
+    /// `Unavailable` if no master answers within 30 s or the address is taken; `InvalidArgument` for an invalid setting.
     pub async fn start_with(
         config: GatewayConfig,
         env: &RuntimeEnv,
         shares: Option<MemoryShares>,
+        migrate: Migrate,
         services: impl FnOnce(&Frontend) -> Router,
     ) -> Result<Self> {
         if config.query_memory_bytes < MIN_QUERY_MEMORY_BYTES {
@@ -103,6 +102,7 @@ impl Gateway {
         if gate.is_enforced() && !config.auth.is_enabled() && !tls::requires_cluster_certificate() {
             return Err(Error::invalid("this cluster has authentication on: pass `--auth true`, or `--auth false` to serve without it"));
         }
+        let migrations = AbortOnDropHandle::new(tokio::spawn(migrate(cluster.clone(), sql.clone()).await));
         let runner = config.runs.then(|| match config.workers {
             0 => Runner::start_gateway(None, config.pod_runners, cluster.clone(), sql.clone(), name.clone()),
             count => {
@@ -114,7 +114,7 @@ impl Gateway {
         if let (Some(runner), Some(webhook)) = (&runner, webhook) {
             runner.start_alerts(webhook);
         }
-        let mut guards = vec![AbortOnDropHandle::new(tokio::spawn(repair_suspects(cluster.clone())))];
+        let mut guards = vec![migrations, AbortOnDropHandle::new(tokio::spawn(repair_suspects(cluster.clone())))];
         guards.push(AbortOnDropHandle::new(tokio::spawn(operations::erasure::run(cluster.clone()))));
         guards.push(AbortOnDropHandle::new(tokio::spawn(operations::deploy::alterations::resume(cluster.clone()))));
         guards.extend(config.runs.then(|| AbortOnDropHandle::new(tokio::spawn(verify_daily(cluster.clone())))));

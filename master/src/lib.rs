@@ -6,6 +6,7 @@
 //! - [`state`] is the pure state machine that applies them.
 //! - [`policy`] makes the leader's decisions, as a pure function of the state, the reports and the time.
 //! - [`raft`] stores the log and the state machine on local disk, and replicates them.
+//! - [`upgrade`] is the master's part of the upgrade boundary: the cluster version, and the repair of old state.
 //! - [`timing`] holds the intervals and timeouts.
 //! - `cluster_clock` judges wall clocks against the majority.
 //! - `admission` validates commands before they are proposed.
@@ -41,6 +42,7 @@ mod store_proof;
 mod succession;
 mod telemetry;
 pub mod timing;
+pub mod upgrade;
 
 pub use backup::Progress;
 pub use backup::cluster::{ClusterRestore, Repository, RestoreSource, Verifier, restore_cluster};

@@ -75,7 +75,7 @@ impl Frontends {
             let grpc = bigtable_frontend::routes(frontend.clone()).merge(flight_frontend::routes(frontend.clone()));
             grpc.merge(prometheus_frontend::routes(frontend.clone()))
         };
-        let gateway = Gateway::start_with(config, env, shares, routes).await.context("the gateway does not start")?;
+        let gateway = Gateway::start_with(config, env, shares, upgrade::migrate, routes).await.context("the gateway does not start")?;
         if let Some(listener) = self.listener {
             gateway.spawn(move |frontend| postgres_frontend::serve(frontend, listener, settings));
         }

@@ -1,0 +1,38 @@
+//! The numbered migrations of the catalog, one in each file.
+//!
+//! A migration decides from the catalog whether it is needed, because old state can arrive at any time: with a restored backup, a
+//! rollback, or an old gateway's apply during a rolling upgrade. These rules hold for each:
+//!
+//! 1. It is idempotent, and two gateways may run it at once. It writes with compare-and-swap.
+//! 2. The previous release can read what it writes.
+//! 3. Code outside this crate refuses the state that it has yet to migrate.
+
+mod m01_cluster_version;
+
+use cluster_client::Cluster;
+use common::Result;
+use futures::future::BoxFuture;
+use protocol::catalog::Catalog;
+use query::Sql;
+use std::sync::Arc;
+
+/// What a migration works with.
+pub(crate) struct Context {
+    pub(crate) cluster: Arc<Cluster>,
+    /// The gateway's own SQL workers.
+    #[expect(dead_code, reason = "no migration compiles SQL")]
+    pub(crate) sql: Sql,
+}
+
+/// One step towards the present form of the catalog.
+pub(crate) struct Migration {
+    /// For logs.
+    pub(crate) name: &'static str,
+    /// Called after each change of a table or a definition, so it must be cheap.
+    pub(crate) is_needed: fn(&Catalog) -> bool,
+    /// After an error, it is called again with a backoff. After a success, it is not called until a table or a definition changes.
+    pub(crate) run: for<'a> fn(&'a Context) -> BoxFuture<'a, Result<()>>,
+}
+
+/// In the order in which they run.
+pub(crate) const ALL: &[Migration] = &[m01_cluster_version::MIGRATION];
