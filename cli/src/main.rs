@@ -43,6 +43,7 @@ mod table;
 use ::sql_dialect::parse::STACK_BYTES;
 use anyhow::Result;
 use clap::{CommandFactory, Parser, Subcommand};
+use common::time::Timing;
 use runner::execute::worker::{BLOCKING_THREADS, WorkerPriority, lower_priority};
 use std::process::ExitCode;
 
@@ -161,6 +162,10 @@ fn main() -> ExitCode {
 }
 
 fn execute(cli: Cli) -> ExitCode {
+    if let Err(e) = install_timing(&cli.command) {
+        logging::report_fatal(&e);
+        return ExitCode::FAILURE;
+    }
     cli.trust.install();
     operations::deploy::connectors::set_driver_check(connector_drivers::check);
     // Connections and the disk cache need more than the usual soft limit. Both adapt to the limit that is in force.
@@ -190,6 +195,14 @@ fn execute(cli: Cli) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// In `stele up`, the gateway that would retry a write ends together with the tablet server.
+fn install_timing(command: &Command) -> Result<()> {
+    let timing = Timing::from_env()?;
+    let is_one_process = matches!(command, Command::Up(_) | Command::Demo(_));
+    let timing = if is_one_process { timing } else { timing.with_remote_retries() };
+    Ok(timing.install()?)
 }
 
 /// Help that was asked for, or what is wrong with the options. By itself clap ends with 2 then, which says here that something changes.

@@ -10,6 +10,7 @@
 //!   [`identity`].
 //! - The settings of a [`connection`] to another database.
 //! - Replication of keyed lists: [`delta_sync`].
+//! - The leases, expiries and pacing intervals of a process: [`time::Timing`].
 //! - Process resources: [`threads`], the limit of [`open_files`], the [`cgroup`] memory limit, and Prometheus [`metrics`].
 
 pub mod backoff;

@@ -1,8 +1,10 @@
 //! Wall and monotonic time, behind a trait so that tests can drive them.
 
 mod text;
+mod timing;
 
 pub use text::{TimeOfDay, split_date};
+pub use timing::Timing;
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

@@ -1,8 +1,8 @@
 //! Metadata checkpoints: copies of the cluster state in the object store, from which lost masters are restored.
 //!
 //! Each version, `cluster/raft/{n:020}`, gives the state at one Raft index, so a restore needs no log. The leader writes the whole state
-//! [`CHECKPOINT_INTERVAL`] after a change. For a caller of [`Checkpointer::wait`] it writes at once, and of a large state only an
-//! `increment` to the preceding version. No version is deleted before a later full one exists.
+//! within [`Timing::checkpoint_interval`] of a change. For a caller of [`Checkpointer::wait`] it writes at once, and of a large state
+//! only an `increment` to the preceding version. No version is deleted before a later full one exists.
 
 mod increment;
 
@@ -10,9 +10,9 @@ use crate::offload;
 use crate::raft::{Applied, NodeId, Raft};
 use crate::state::RESTORE_GAP;
 use crate::succession::Holder;
-use crate::timing::CHECKPOINT_INTERVAL;
 use common::register::{Register, Version};
 use common::store::SharedStore;
+use common::time::Timing;
 use common::{Error, ErrorKind, Result};
 use futures::{StreamExt, stream};
 use increment::Increment;
@@ -230,7 +230,7 @@ impl CheckpointTask {
         let waited_for = self.wanted.wait_for(|wanted| *wanted > copied);
         let changed_long_ago = async {
             let _ = self.applied.wait_for(|applied| ends_in_increment || applied.index() > copied).await;
-            tokio::time::sleep(CHECKPOINT_INTERVAL).await;
+            tokio::time::sleep(Timing::current().checkpoint_interval).await;
         };
         tokio::select! {
             _ = waited_for => {}

@@ -1,5 +1,6 @@
-//! Every period of the master, with its reason and its relation to its neighbours.
+//! The fixed periods of the master, with their reasons and their relations. [`Timing`] has those that tests can change.
 
+use common::time::Timing;
 use std::time::Duration;
 
 /// A tablet server reports at least this often.
@@ -31,12 +32,11 @@ pub const REBALANCE_INTERVAL: Duration = Duration::from_secs(1);
 pub const PROCEDURE_TIMEOUT: Duration = Duration::from_secs(60);
 /// A snapshot fails if its tablets are not flushed within this time. A failover takes only seconds, and a flush less.
 pub const SNAPSHOT_FLUSH_TIMEOUT: Duration = Duration::from_secs(300);
-/// The delay between a change of the state and the checkpoint that includes it.
-pub const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
 
 const _: () = assert!(HEARTBEAT_INTERVAL.as_millis() * 4 < LEASE.as_millis());
 const _: () = assert!(CONTACT_TIMEOUT.as_millis() + HEARTBEAT_INTERVAL.as_millis() < LEASE.as_millis());
 const _: () = assert!(LEASE_MARGIN.as_millis() < LEASE.as_millis());
+const _: () = assert!(LEASE.as_millis() + LEASE_MARGIN.as_millis() == Timing::DEFAULT.server_timeout.as_millis());
 const _: () = assert!(TICK_INTERVAL.as_millis() < HEARTBEAT_INTERVAL.as_millis());
 const _: () = assert!(MAX_TICK_GAP.as_millis() < LEASE.as_millis());
 const _: () = assert!(HEARTBEAT_INTERVAL.as_millis() * 2 <= SUSPECT_AFTER.as_millis());

@@ -73,7 +73,7 @@ fn is_a_setting(name: &str) -> bool {
     let is_for_connectors = name.starts_with(protocol::config::ConnectorConfig::SECRET_PREFIX) || name.starts_with("STELE_CONNECTOR_");
     name.starts_with("STELE_")
         && !is_for_connectors
-        && !["STELE_LOG", "STELE_LOG_FORMAT", common::cgroup::MEMORY_LIMIT_VARIABLE].contains(&name)
+        && !["STELE_LOG", "STELE_LOG_FORMAT", common::cgroup::MEMORY_LIMIT_VARIABLE, common::time::Timing::VARIABLE].contains(&name)
 }
 
 async fn wait_until_it_listens(child: &mut Child) -> Result<()> {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// A tablet aborts a transaction that another writer waits for, if its coordinator has been silent for this long.
-pub const LEASE: Duration = Duration::from_secs(5);
+pub const LEASE: Duration = crate::time::Timing::DEFAULT.transaction_lease;
 
 /// The position of a staged set of rows in its transaction. Sets apply in this order.
 pub type Step = u16;

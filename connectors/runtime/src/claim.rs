@@ -3,6 +3,7 @@
 //! Every state change is committed together with the claim, so a former holder changes nothing. Safety depends on no clock.
 
 use cluster_client::Cluster;
+use common::time::Timing;
 use common::{Error, ErrorKind, Result};
 use parking_lot::Mutex;
 use protocol::catalog::{Catalog, RecordWrite};
@@ -15,6 +16,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+const _: () = assert!(RENEWAL_INTERVAL.as_millis() * 3 < CLAIM_TTL.as_millis());
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A commit can lose against an earlier one that was cancelled in flight.
 const COMMIT_ATTEMPTS: usize = 3;
@@ -39,7 +41,7 @@ impl Claim {
             if version != seen {
                 (seen, since) = (version, Instant::now());
             }
-            if old.worker.is_none() || since.elapsed() >= CLAIM_TTL {
+            if old.worker.is_none() || since.elapsed() >= Timing::current().connector_claim_ttl {
                 let epoch = next_epoch(cluster, old.epoch);
                 let record = Mutex::new(ClaimRecord { worker: Some(worker.to_owned()), epoch, ..old });
                 let claim = Self { cluster: cluster.clone(), id: id.clone(), epoch, record, committed: Instant::now().into() };

@@ -5,6 +5,7 @@ use crate::entry::Change;
 use crate::state::{ClusterState, Server};
 use crate::timing::{LEASE, LEASE_MARGIN, RECONNECT_GRACE};
 use common::ids::ServerId;
+use common::time::Timing;
 use protocol::config::LogKind;
 use protocol::links::Contact;
 
@@ -31,7 +32,8 @@ fn is_dead(soft_state: &SoftState, id: ServerId, server: &Server, now: Now) -> b
     if soft_state.revoked_at(id, server.incarnation).is_some_and(|at| now.monotonic.saturating_sub(at) > LEASE + LEASE_MARGIN) {
         return true;
     }
-    if soft_state.silence(id, server.incarnation, now) <= LEASE + LEASE_MARGIN {
+    let silence = soft_state.silence(id, server.incarnation, now);
+    if silence <= LEASE + LEASE_MARGIN {
         return false;
     }
     let is_owner = soft_state.index.owned(id, server.incarnation) > 0;
@@ -39,7 +41,8 @@ fn is_dead(soft_state: &SoftState, id: ServerId, server: &Server, now: Now) -> b
         soft_state.report_of(id, server.incarnation).is_some_and(|seen| seen.report.leaving || (is_owner && seen.has_closed_all()));
     let has_successor = now.monotonic.saturating_sub(soft_state.isolated_at) > RECONNECT_GRACE;
     let serves_its_volume = server.log == LogKind::Disk && soft_state.links.all_find(id, Contact::Answered);
-    has_stopped || soft_state.links.all_find(id, Contact::Refused) || (has_successor && !serves_its_volume)
+    let has_timed_out = silence > Timing::current().server_timeout;
+    has_stopped || soft_state.links.all_find(id, Contact::Refused) || (has_timed_out && has_successor && !serves_its_volume)
 }
 
 /// Above [`MAX_UNNEEDED_SERVERS`], forgets the oldest unneeded servers down to half of that limit.

@@ -12,11 +12,12 @@ use crate::{backup, state};
 use common::envelope::AsJson;
 use common::ids::{ClaimId, TableId};
 use common::schema::TableKind;
+use common::time::Timing;
 use common::{Error, Result};
 use protocol::catalog::ddl::is_load_turn_key;
 use protocol::catalog::{RecordWrite, series_records, table_state};
 use protocol::connectors::PROGRESS;
-use protocol::rpc::master::{Command, INGEST_TTL, Reply};
+use protocol::rpc::master::{Command, Reply};
 use std::sync::Arc;
 
 /// Carries out one command.
@@ -206,7 +207,7 @@ async fn close_ingest(node: &Node, ingest: &str) -> Result<Reply> {
 
 async fn commit_ingests(node: &Node) -> Result<Reply> {
     let state = node.state();
-    let mut open = node.soft_state().ingesting(INGEST_TTL, node.now());
+    let mut open = node.soft_state().ingesting(Timing::current().ingest_ttl, node.now());
     open.retain(|table: &TableId| state.state.tables.contains_key(table));
     if open != state.state.ingesting {
         node.change(Change::Ingesting(open)).await?;

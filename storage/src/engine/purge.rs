@@ -2,8 +2,9 @@
 
 use super::{Engine, open_tablets};
 use crate::format::{LogBody, LogRecord, names};
-use crate::wal::{EncodedRecords, MIN_SEGMENT_RETENTION};
+use crate::wal::EncodedRecords;
 use common::ids::{Epoch, Seq, TabletId};
+use common::time::Timing;
 use common::{Error, Result};
 use std::time::Duration;
 
@@ -30,7 +31,7 @@ impl Engine {
         if dead.is_empty() {
             return Ok(Vec::new());
         }
-        tokio::time::sleep((started + MIN_SEGMENT_RETENTION).saturating_sub(clock.monotonic())).await;
+        tokio::time::sleep((started + Timing::current().wal_retention).saturating_sub(clock.monotonic())).await;
         let needed = self.wal_recovery.remove_recovered(dead).await?;
         Ok(needed.into_iter().map(|log| names::log_prefix(log).to_string()).collect())
     }

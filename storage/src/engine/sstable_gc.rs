@@ -9,14 +9,11 @@ use crate::shared::Retired;
 use common::ids::{Epoch, TabletId};
 use common::objects::Referrer;
 use common::store::{SharedStore, delete_objects};
+use common::time::Timing;
 use common::{ErrorKind, Result};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::mpsc;
-
-/// Time between checks whether obsolete SSTables are still pinned.
-const PIN_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Obsolete SSTables with their sizes.
 type Sstables = BTreeMap<SstableName, u64>;
@@ -36,7 +33,7 @@ impl Collector {
             let next = if dead.is_empty() {
                 retired.recv().await
             } else {
-                match tokio::time::timeout(PIN_CHECK_INTERVAL, retired.recv()).await {
+                match tokio::time::timeout(Timing::current().gc_interval, retired.recv()).await {
                     Ok(next) => next,
                     Err(_) => {
                         self.delete_all(&mut dead).await;

@@ -8,11 +8,11 @@ use super::index::Index;
 use super::live::LiveSegments;
 use super::segment_file::SegmentFile;
 use super::segments::{create_folder, sync_folder};
-use super::{Durable, Log, LogReader, MIN_SEGMENT_RETENTION};
+use super::{Durable, Log, LogReader};
 use crate::format::{LogName, names};
 use crate::metrics::{Metrics, WAL_COMMIT_SECONDS};
 use common::store::{DurableLocal, SharedStore};
-use common::time::SharedClock;
+use common::time::{SharedClock, Timing};
 use common::{Error, Result};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -124,7 +124,7 @@ impl Log for DiskLog {
     }
 
     async fn trim(&self, needed: u64) -> Result<()> {
-        let (newest, young) = (self.newest(), self.clock.monotonic().saturating_sub(MIN_SEGMENT_RETENTION));
+        let (newest, young) = (self.newest(), self.clock.monotonic().saturating_sub(Timing::current().wal_retention));
         while let Some(number) = self.shared.segments.trimmable(needed.min(newest), young) {
             fail::fail_point!("log-trim-delete", |_| Err(Error::unavailable("failpoint: log-trim-delete")));
             let path = self.folder.join(names::segment(number));

@@ -51,11 +51,7 @@ pub(crate) use segments::{incarnations, log_exists, remove_log};
 use crate::format::LogName;
 use common::Result;
 use std::fmt;
-use std::time::Duration;
 use tokio::sync::oneshot;
-
-/// Younger segments are not deleted, because request ids are deduplicated for this long.
-pub(crate) const MIN_SEGMENT_RETENTION: Duration = Duration::from_secs(60);
 
 /// Resolves to the segment that holds the records, once they are durable. A replicated WAL may name an earlier one.
 pub(crate) type Durable = oneshot::Receiver<Result<u64>>;

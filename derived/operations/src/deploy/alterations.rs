@@ -11,6 +11,7 @@ use common::ids::TableId;
 use common::key::KeyRange;
 use common::row::{Mutation, ReadSpec};
 use common::schema::{Column, ColumnConstraints, Generated, Table, TableSpec};
+use common::time::Timing;
 use common::value::Value;
 use common::{Error, ErrorKind, Result};
 use futures::future::BoxFuture;
@@ -29,8 +30,6 @@ const FOLDER: &str = "alteration/";
 /// Conditional writes in flight.
 const CONCURRENT_WRITES: usize = 1024;
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
-/// A record of this age is taken over.
-const LEASE: Duration = Duration::from_secs(15);
 /// The same after a failed attempt.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
@@ -210,7 +209,7 @@ pub async fn resume(cluster: Arc<Cluster>) {
     loop {
         tokio::time::sleep(RENEWAL_INTERVAL).await;
         for work in Alteration::unfinished(&cluster.catalog()) {
-            let limit = cluster.clock().now().before(if work.error.is_some() { RETRY_DELAY } else { LEASE });
+            let limit = cluster.clock().now().before(if work.error.is_some() { RETRY_DELAY } else { Timing::current().task_lease });
             if work.renew(&cluster, &|record| record.written_at < limit).await
                 && let Err(e) = work.finish(&cluster).await
             {

@@ -9,6 +9,7 @@ use super::{derived_rows, metrics, missed, raw_rows, request, restored, unchecke
 use cluster_client::Cluster;
 use common::Result;
 use common::schema::TableKind;
+use common::time::Timing;
 use protocol::catalog::erasure::{QUARANTINE, QuarantinedTable, RESTORE_STEP};
 use protocol::catalog::{Catalog, RecordWrite};
 use protocol::rpc::master::Command;
@@ -16,13 +17,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const LEASE: &str = "erasure/lease";
-/// Another gateway takes the lease if it is not renewed for this long.
-const LEASE_TTL: Duration = Duration::from_secs(15);
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
+const _: () = assert!(RENEWAL_INTERVAL.as_millis() * 3 <= Timing::DEFAULT.task_lease.as_millis());
 /// The pause between two looks for work.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The pause after a failed step.
-const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Executes erasures until it is dropped.
 pub async fn run(cluster: Arc<Cluster>) {
@@ -56,7 +54,7 @@ fn lease_version(cluster: &Cluster) -> u64 {
 async fn work_under_lease(cluster: &Arc<Cluster>) -> Result<()> {
     let seen = lease_version(cluster);
     if seen != 0 {
-        tokio::time::sleep(LEASE_TTL).await;
+        tokio::time::sleep(Timing::current().task_lease).await;
     }
     let version = renew(cluster, seen).await?;
     tokio::select! {
@@ -90,7 +88,7 @@ async fn repeat<F: Future<Output = Result<()>>>(step: impl Fn() -> F) {
         if let Err(e) = Box::pin(step()).await {
             metrics::FAILURES.inc();
             tracing::warn!(error = %e, "an erasure step failed; will retry");
-            tokio::time::sleep(RETRY_DELAY).await;
+            tokio::time::sleep(Timing::current().erasure_retry_delay).await;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

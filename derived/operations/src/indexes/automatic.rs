@@ -6,6 +6,7 @@ use cluster_client::Cluster;
 use common::Result;
 use common::ids::{Seq, TableId};
 use common::schema::{MAX_INDEX_COLUMNS, Table};
+use common::time::Timing;
 use protocol::catalog::indexes::{IndexUse, uses_key};
 use protocol::catalog::{Catalog, Definition, InputLookup, RecordWrite, RefreshState};
 use protocol::environment::{NEXT, split};
@@ -21,8 +22,6 @@ const MIN_INDEXED_ROWS: u64 = 5_000;
 const MAX_INDEXED_ROWS: u64 = delta::MAX_COPIED_ROWS;
 /// The time between two looks at a catalog that keeps changing.
 const MIN_INTERVAL: Duration = Duration::from_millis(250);
-/// How long the size of an input counts as known, and the pause after a failure.
-const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Keeps the records of all definitions current, until it is dropped.
 pub(super) async fn run(cluster: Arc<Cluster>) {
@@ -32,16 +31,16 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
         if let Err(e) = reconcile(&cluster, &catalog, &mut sizes).await {
             // That is expected during a rolling upgrade.
             tracing::debug!(error = %e, "cannot record the automatic indexes; will retry");
-            tokio::time::sleep(RECHECK_INTERVAL).await;
+            tokio::time::sleep(Timing::current().index_check_interval).await;
         }
-        let _ = tokio::time::timeout(RECHECK_INTERVAL, cluster.catalog_after(catalog.version)).await;
+        let _ = tokio::time::timeout(Timing::current().index_check_interval, cluster.catalog_after(catalog.version)).await;
         tokio::time::sleep(MIN_INTERVAL).await;
     }
 }
 
 async fn reconcile(cluster: &Cluster, catalog: &Catalog, sizes: &mut Sizes) -> Result<()> {
     let now = cluster.clock().monotonic();
-    sizes.0.retain(|_, (_, measured_at)| now.saturating_sub(*measured_at) < RECHECK_INTERVAL);
+    sizes.0.retain(|_, (_, measured_at)| now.saturating_sub(*measured_at) < Timing::current().index_check_interval);
     let mut writes = Vec::new();
     let is_stored = |table: TableId| catalog.table_by_id(table).is_none_or(|table| !table.spec.is_view());
     for definition in catalog.definitions.values().filter(|definition| is_stored(definition.table)) {

@@ -5,7 +5,7 @@ use cluster_client::Cluster;
 use common::ids::{RunId, Seq};
 use common::row::{Mutation, RowMutation};
 use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, Table, TableSpec};
-use common::time::{Micros, SystemClock};
+use common::time::{Micros, SystemClock, Timing};
 use common::value::{Value, ValueType};
 use datafusion::arrow::util::display::array_value_to_string;
 use protocol::catalog::RunRecord;
@@ -22,6 +22,8 @@ use tempfile::TempDir;
 
 /// A test that waits longer than this for something has failed.
 pub(super) const DEADLINE: Duration = Duration::from_secs(120);
+/// Leases that outlast the pauses of a busy machine.
+const TIMING: &str = "election_timeout=1s,server_timeout=15s,claim_ttl=8s,transaction_lease=15s,ingest_ttl=20s";
 pub(super) const HOUR: i64 = 3_600_000_000;
 /// 2026-01-01, where all events of tests begin.
 pub(super) const BEGIN: i64 = 1_767_225_600_000_000;
@@ -80,6 +82,7 @@ impl World {
 
     /// One with so many masters, and as many tablet servers.
     pub(super) async fn of(nodes: usize, memtable_bytes: usize) -> Self {
+        Timing::parse(TIMING).and_then(Timing::install).unwrap();
         let dir = tempfile::tempdir().unwrap();
         let listen: SocketAddr = "127.0.0.1:0".parse().unwrap();
         let (store, clock) = (dir.path().join("bucket").display().to_string(), SystemClock::shared());

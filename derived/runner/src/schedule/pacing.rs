@@ -7,13 +7,13 @@
 //!
 //! All times are monotonic.
 
+use common::time::Timing;
 use std::time::Duration;
 
 /// The pause that each table of a round earns. It is about ten times the fixed cost of a run.
 const PAUSE_PER_TABLE: Duration = Duration::from_millis(90);
-/// The longest pause that the tables of a round earn.
-const MAX_PAUSE: Duration = Duration::from_secs(1);
-/// A round that fills all cores for over half of that earns twice this time, up to this limit. More changes of one row then share a run.
+/// A round that fills all cores for over half of [`Timing::round_pause`] earns twice this time, up to this limit.
+/// More changes of one row then share a run.
 const MAX_BUSY_PAUSE: Duration = Duration::from_millis(1300);
 /// The longest that the cuts of other processes can delay one of this process.
 const MAX_DELAY: Duration = Duration::from_millis(1200);
@@ -53,7 +53,7 @@ impl Pacer {
 
     /// Some process has made a cut, for which so many tables must run.
     pub fn note_round(&mut self, now: Duration, tables: usize) {
-        let pause = PAUSE_PER_TABLE.saturating_mul(u32::try_from(tables).unwrap_or(u32::MAX)).min(MAX_PAUSE);
+        let pause = PAUSE_PER_TABLE.saturating_mul(u32::try_from(tables).unwrap_or(u32::MAX)).min(Timing::current().round_pause);
         self.next_round = self.next_round.clamp(now.saturating_sub(BURST), now) + pause;
         self.last_round = now;
     }
@@ -61,7 +61,7 @@ impl Pacer {
     /// Takes the state of the runs that follow a stream.
     pub fn note_runs(&mut self, now: Duration, are_finished: bool, fill_cores: bool) {
         let total = self.saturated.0 + self.saturated.1.map_or(Duration::ZERO, |since| now.saturating_sub(since));
-        if total * 2 > MAX_PAUSE {
+        if total * 2 > Timing::current().round_pause {
             self.next_round = self.next_round.max(self.last_round + MAX_BUSY_PAUSE.min(total * 2));
         }
         self.saturated = (if are_finished { Duration::ZERO } else { total }, fill_cores.then_some(now));

@@ -3,13 +3,13 @@
 use super::definition::{Connector, ConnectorId, ConnectorKind, Control, Link};
 use super::table_status::{RetainedLog, TableStatus, Tables};
 use crate::catalog::Catalog;
-use common::time::Micros;
+use common::time::{Micros, Timing};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Another process may take a claim that has not been renewed for this long.
-pub const CLAIM_TTL: Duration = Duration::from_secs(5);
+pub const CLAIM_TTL: Duration = Timing::DEFAULT.connector_claim_ttl;
 
 /// What a connector is doing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -176,7 +176,7 @@ impl ConnectorStatus {
         let record = catalog.record(&connector.id.claim_key());
         let ClaimRecord { worker, mut report, .. } = record.and_then(|record| record.parse().ok()).unwrap_or_default();
         let renewed = record.or_else(|| catalog.record(&connector.id.definition_key())).map_or(now, |record| record.written_at);
-        let is_expired = renewed.after(2 * CLAIM_TTL) < now;
+        let is_expired = renewed.after(2 * Timing::current().connector_claim_ttl) < now;
         let worker = worker.filter(|_| !is_expired);
         if worker.is_none() && Control::of(catalog, &connector.id).paused {
             report.enter(ConnectorState::Paused);

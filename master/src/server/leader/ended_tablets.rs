@@ -8,13 +8,10 @@ use crate::server::node::{Node, stopped};
 use crate::server::pins::NodePins;
 use common::Result;
 use common::ids::{Epoch, TabletId};
+use common::time::Timing;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 use storage::procedures::Procedures;
-
-/// The delay between two rounds.
-const ROUND_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Runs until the master stops.
 pub(in crate::server) async fn run(node: Arc<Node>) {
@@ -29,7 +26,7 @@ async fn repeat(node: &Arc<Node>) {
     // The number of pinned SSTables of each tablet at its last collection. The store is listed again only when that changes.
     let mut collected: BTreeMap<TabletId, usize> = BTreeMap::new();
     loop {
-        tokio::time::sleep(ROUND_INTERVAL).await;
+        tokio::time::sleep(Timing::current().gc_interval).await;
         if node.leads_in().is_none() {
             continue;
         }

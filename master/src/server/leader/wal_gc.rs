@@ -4,13 +4,10 @@
 
 use crate::server::node::{Node, stopped};
 use crate::state::ClusterState;
+use common::time::Timing;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 use storage::format::LogName;
-
-/// The delay between two rounds. A WAL must be unneeded in two rounds in a row, so the request ids in it have expired.
-const ROUND_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs until the master stops.
 pub(in crate::server) async fn run(node: Arc<Node>) {
@@ -24,7 +21,8 @@ pub(in crate::server) async fn run(node: Arc<Node>) {
 async fn repeat(node: &Node) {
     let mut candidates = Candidates::default();
     loop {
-        tokio::time::sleep(ROUND_INTERVAL).await;
+        // A WAL must be unneeded in two rounds in a row, so the request ids in it have expired.
+        tokio::time::sleep(Timing::current().request_ttl).await;
         let due = candidates.next_round(&node.state().state);
         if due.is_empty() || node.leads_in().is_none() {
             continue;

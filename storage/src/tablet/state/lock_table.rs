@@ -6,7 +6,8 @@ use bytes::Bytes;
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::schema::Table;
-use common::transaction::{Holder, LEASE, TransactionId};
+use common::time::Timing;
+use common::transaction::{Holder, TransactionId};
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
@@ -109,7 +110,8 @@ pub(crate) struct Participant {
 
 impl Participant {
     pub(crate) fn has_expired(&self, now: Duration) -> bool {
-        now > self.renewed + if self.is_awaited { LEASE } else { IDLE_LEASE }
+        let lease = Timing::current().transaction_lease;
+        now > self.renewed + if self.is_awaited { lease } else { IDLE_LEASE.max(lease) }
     }
 }
 

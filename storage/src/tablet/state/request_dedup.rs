@@ -5,15 +5,12 @@ use crate::tablet::RequestId;
 use common::envelope::AsJson;
 use common::ids::Seq;
 use common::row::Committed;
-use common::time::Micros;
+use common::time::{Micros, Timing};
 use common::{Error, ErrorKind, Result};
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::SetOnce;
-
-/// How long a request id is retained after its response was started.
-pub(crate) const DEDUP_TTL: Duration = Duration::from_secs(60);
 
 /// The request ids that a new owner takes over from one tablet. At 25,000 requests a second, they span all retries of a gateway.
 const MAX_REPLAYED_REQUESTS: usize = 1 << 20;
@@ -132,7 +129,7 @@ impl DedupCache {
         self.numbers.insert(request, self.expired + self.records.len());
         self.records.push_back(Record {
             request,
-            expires_at: now + DEDUP_TTL,
+            expires_at: now + Timing::current().request_ttl,
             result: StoredResult::Shared(PendingResult(result.clone())),
         });
         ResultSender(result)
@@ -278,7 +275,7 @@ fn decided(a: Result<Committed>, b: Result<Committed>) -> Result<Committed> {
 /// never applies it twice.
 pub(crate) fn prune_replayed(requests: &mut Vec<DedupEntry>, floor: Seq, now: Micros) {
     requests.drain(..requests.len().saturating_sub(MAX_REPLAYED_REQUESTS));
-    for request in requests.iter_mut().filter(|r| r.first < floor && r.timestamp <= now.before(DEDUP_TTL)) {
+    for request in requests.iter_mut().filter(|r| r.first < floor && r.timestamp <= now.before(Timing::current().wal_retention)) {
         if let Outcome::Modified(cells) = &mut request.outcome {
             cells.clear();
         }
@@ -288,6 +285,8 @@ pub(crate) fn prune_replayed(requests: &mut Vec<DedupEntry>, floor: Seq, now: Mi
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const DEDUP_TTL: Duration = Timing::DEFAULT.request_ttl;
 
     #[test]
     fn requests_are_forgotten_after_a_minute() {

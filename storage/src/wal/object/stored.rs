@@ -5,10 +5,10 @@ use super::shared::Shared;
 use super::trim;
 use crate::format::names;
 use crate::metrics::Metrics;
+use crate::wal::LogReader;
 use crate::wal::object_format::{ObjectKind, encode_records};
-use crate::wal::{LogReader, MIN_SEGMENT_RETENTION};
 use common::store::HedgedRetry;
-use common::time::SharedClock;
+use common::time::{SharedClock, Timing};
 use common::{Error, Result};
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,7 +58,7 @@ impl StoredLog {
 
     pub(in crate::wal) async fn trim(&self, needed: u64) -> Result<()> {
         let newest = self.shared.newest_durable();
-        let young = self.clock.monotonic().saturating_sub(MIN_SEGMENT_RETENTION);
+        let young = self.clock.monotonic().saturating_sub(Timing::current().wal_retention);
         loop {
             let trimmable = self.shared.objects.trimmable_run(needed.min(newest), young, trim::BATCH as usize);
             let batch = trim::next_batch(&trimmable, newest + 1);

@@ -5,7 +5,8 @@ use crate::tablet::state::inner::Inner;
 use crate::tablet::state::lock_table::{AppliedCommit, Checked, Locks, Participant};
 use common::key::KeyRange;
 use common::schema::Table;
-use common::transaction::{Action, Holder, LEASE, Request, TransactionId, aborted_by_tablet};
+use common::time::Timing;
+use common::transaction::{Action, Holder, Request, TransactionId, aborted_by_tablet};
 use common::{Error, Result};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,8 +15,8 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 /// How long a request of a transaction waits for a lock. Its coordinator then looks for a deadlock, and asks again.
 const TRANSACTION_WAIT: Duration = Duration::from_millis(500);
-/// How long a plain write waits for a lock. It outlasts the locks of a gateway that has died.
-const WRITE_WAIT: Duration = LEASE.saturating_mul(2);
+/// How many transaction leases a plain write waits for a lock. It outlasts the locks of a gateway that has died.
+const WRITE_WAIT_LEASES: u32 = 2;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The longest pause of new commits that a reader can ask for.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
@@ -83,7 +84,7 @@ impl Inner {
             let gate = self.lock_gate.read().await;
             let Some(holder) = self.locks.lock().holder(None, conflicts) else { return Ok(gate) };
             drop(gate);
-            let deadline = *deadline.get_or_insert_with(|| Instant::now() + WRITE_WAIT);
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + Timing::current().transaction_lease * WRITE_WAIT_LEASES);
             let locked = |_| Error::exhausted(format!("a SQL transaction has locked rows of '{}'", self.table().name), RETRY_AFTER);
             Box::pin(timeout_at(deadline, self.unlocked(holder.id))).await.map_err(locked)??;
         }
