@@ -2,8 +2,8 @@ use super::disk::{self, Disk};
 use super::snapshots::{DurableIndex, SnapshotStore};
 use super::{StorageResult, TypeConfig};
 use crate::entry::{self, Outcome};
-use crate::json;
 use crate::state::{self, ClusterState};
+use crate::{json, offload};
 use common::envelope::AsJson;
 use common::{Error, Result, envelope};
 use openraft::storage::RaftStateMachine;
@@ -159,9 +159,10 @@ impl RaftSnapshotBuilder<TypeConfig> for Machine {
     async fn build_snapshot(&mut self) -> StorageResult<Snapshot<TypeConfig>> {
         // Frozen: entries applied meanwhile make a new `Applied`.
         let frozen = self.current();
-        let bytes = frozen.encode().map_err(writing)?;
-        self.snapshots.save(frozen.index(), &bytes).map_err(writing)?;
-        Ok(Snapshot { meta: frozen.meta(), snapshot: Box::new(Cursor::new(bytes)) })
+        let (meta, snapshots) = (frozen.meta(), self.snapshots.clone());
+        let save = move || frozen.encode().and_then(|bytes| snapshots.save(frozen.index(), &bytes).map(|()| bytes));
+        let bytes = offload::run(self.snapshots.waits(), save).await.map_err(writing)?;
+        Ok(Snapshot { meta, snapshot: Box::new(Cursor::new(bytes)) })
     }
 }
 
@@ -194,7 +195,9 @@ impl RaftStateMachine<TypeConfig> for Machine {
 
     /// All or nothing: the snapshot is decoded whole, then stored in one transaction, then shown.
     async fn install_snapshot(&mut self, _: &SnapshotMeta<u64, BasicNode>, snapshot: Box<Cursor<Vec<u8>>>) -> StorageResult<()> {
-        self.install(snapshot.get_ref()).inspect_err(|e| self.snapshots.fail(e)).map_err(writing)
+        let machine = self.clone();
+        let installed = offload::run(self.snapshots.waits(), move || machine.install(snapshot.get_ref())).await;
+        installed.inspect_err(|e| self.snapshots.fail(e)).map_err(writing)
     }
 
     async fn get_current_snapshot(&mut self) -> StorageResult<Option<Snapshot<TypeConfig>>> {

@@ -4,6 +4,7 @@
 //!   and `snapshots` stores its snapshots.
 //! - Network: `network` implements openraft's interface, `transfer` runs long appends, `transport` sends one RPC and `connections`
 //!   is the connection pool. `responses` records when each peer last responded.
+//! - `keep_alive` sends heartbeats while openraft's own are delayed.
 //! - `control` transfers leadership, and tracks the log format of each member.
 //! - `links` holds what the masters reach, and judges whether this one can lead.
 //! - `node` starts all of it.
@@ -11,6 +12,7 @@
 mod connections;
 mod control;
 mod disk;
+mod keep_alive;
 mod links;
 mod log;
 mod machine;

@@ -1,20 +1,14 @@
-//! openraft's network interface. Followers keep receiving heartbeats while a large append or a snapshot is in flight.
+//! openraft's network interface. An append may outlast the heartbeat interval, after which openraft cancels it.
 
 use super::TypeConfig;
 use super::connections::Connections;
-use super::responses::PeerResponses;
 use super::transfer::{Append, Appended, Transfer};
 use super::transport::{Call, Failure, Transport};
+use openraft::BasicNode;
 use openraft::error::{InstallSnapshotError, RaftError};
 use openraft::network::{RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse, VoteRequest, VoteResponse};
-use openraft::{BasicNode, Vote};
-use protocol::rpc::net::SharedNet;
-use std::convert::Infallible;
 use std::time::Duration;
-
-/// The period and the timeout of heartbeats during a snapshot transfer; half of the shortest election timeout.
-const SNAPSHOT_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Reaches every node by the address that the membership has of it.
 #[derive(Clone, Debug)]
@@ -31,12 +25,8 @@ pub(super) struct Peer {
 }
 
 impl Peers {
-    pub(super) fn new(net: SharedNet) -> Self {
-        Self { connections: Connections::new(net) }
-    }
-
-    pub(super) fn responses(&self) -> PeerResponses {
-        self.connections.responses.clone()
+    pub(super) fn new(connections: Connections) -> Self {
+        Self { connections }
     }
 }
 
@@ -75,11 +65,7 @@ impl RaftNetwork<TypeConfig> for Peer {
         request: InstallSnapshotRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<InstallSnapshotResponse<u64>, Failure<RaftError<u64, InstallSnapshotError>>> {
-        tokio::select! {
-            biased;
-            response = self.transport.send(Call::Snapshot, self.transport.encode(&request), option.hard_ttl()) => response,
-            never = suppress_elections(&self.transport, request.vote) => match never {},
-        }
+        self.transport.send(Call::Snapshot, self.transport.encode(&request), option.hard_ttl()).await
     }
 
     async fn vote(&mut self, request: VoteRequest<u64>, option: RPCOption) -> Result<VoteResponse<u64>, Failure> {
@@ -108,15 +94,5 @@ async fn report_pending(transport: &Transport, empty: &Append, timeout: Duration
         // openraft does not accept progress without a log id.
         Ok(AppendEntriesResponse::PartialSuccess(None)) | Err(_) => std::future::pending().await,
         Ok(response) => response,
-    }
-}
-
-/// openraft sends no heartbeats to a follower that is receiving a snapshot, and chunks do not reset the follower's election timer.
-async fn suppress_elections(transport: &Transport, vote: Vote<u64>) -> Infallible {
-    let empty = Append { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
-    loop {
-        // The snapshot RPC reports failures and higher votes.
-        let _ = heartbeat(transport, &empty, SNAPSHOT_HEARTBEAT_INTERVAL).await;
-        tokio::time::sleep(SNAPSHOT_HEARTBEAT_INTERVAL).await;
     }
 }

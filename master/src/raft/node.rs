@@ -1,5 +1,7 @@
+use super::connections::Connections;
 use super::network::Peers;
-use super::{Applied, Disk, LogStore, Machine, PeerResponses, Raft, disk, log};
+use super::{Applied, Disk, LogStore, Machine, PeerResponses, Raft, disk, keep_alive, log};
+use common::time::Timing;
 use common::{Error, Result};
 use openraft::{BasicNode, Config, SnapshotPolicy};
 use protocol::rpc::net::SharedNet;
@@ -10,10 +12,6 @@ use std::time::Duration;
 /// A master node. Its id lies on its volume; an empty volume never gets an id that was used.
 pub type NodeId = u64;
 
-/// The interval of Raft heartbeats.
-const HEARTBEAT_INTERVAL_MS: u64 = 100;
-/// The range of the election timeout, sized for small machines. A single node elects itself immediately.
-const ELECTION_TIMEOUT_MS: (u64, u64) = (500, 1_000);
 /// Entries between snapshots. Replaying this many at startup takes well under a second.
 const ENTRIES_PER_SNAPSHOT: u64 = 2_000;
 /// Bytes of a snapshot in one RPC.
@@ -63,11 +61,13 @@ pub(crate) fn begin_with(disk: &Disk, state: &Applied, values: &[(&str, &[u8])])
 pub async fn start(disk: &Disk, id: NodeId, bootstrap_address: Option<&str>, net: SharedNet) -> Result<Started> {
     let machine = Machine::open(disk.clone())?;
     let failed = |e: &dyn std::fmt::Display| Error::unavailable(format!("Raft node {id} does not start: {e}"));
+    let timing = Timing::current();
+    let election_timeout = timing.election_timeout.as_millis() as u64;
     let config = Config {
         cluster_name: "stele".into(),
-        heartbeat_interval: HEARTBEAT_INTERVAL_MS,
-        election_timeout_min: ELECTION_TIMEOUT_MS.0,
-        election_timeout_max: ELECTION_TIMEOUT_MS.1,
+        heartbeat_interval: timing.raft_heartbeat().as_millis() as u64,
+        election_timeout_min: election_timeout,
+        election_timeout_max: 2 * election_timeout,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(ENTRIES_PER_SNAPSHOT),
         snapshot_max_chunk_size: SNAPSHOT_CHUNK_BYTES,
         install_snapshot_timeout: SNAPSHOT_CHUNK_TIMEOUT_MS,
@@ -75,9 +75,10 @@ pub async fn start(disk: &Disk, id: NodeId, bootstrap_address: Option<&str>, net
     };
     let config = Arc::new(config.validate().map_err(|e| failed(&e))?);
     let log = LogStore::new(disk.clone()).purging_behind(machine.durable_index());
-    let peers = Peers::new(net);
-    let responses = peers.responses();
-    let raft = Raft::new(id, config, peers, log, machine.clone()).await.map_err(|e| failed(&e))?;
+    let connections = Connections::new(net);
+    let responses = connections.responses.clone();
+    let raft = Raft::new(id, config, Peers::new(connections.clone()), log, machine.clone()).await.map_err(|e| failed(&e))?;
+    tokio::spawn(keep_alive::run(raft.metrics(), connections));
     if let Some(address) = bootstrap_address
         && !raft.is_initialized().await.map_err(|e| failed(&e))?
     {
@@ -87,7 +88,7 @@ pub async fn start(disk: &Disk, id: NodeId, bootstrap_address: Option<&str>, net
     let voters = raft.with_raft_state(|state| state.membership_state.effective().voter_ids().collect::<Vec<NodeId>>());
     let alone = voters.await.map_err(|e| failed(&e))? == [id];
     if alone {
-        raft.wait(Some(SELF_ELECTION_TIMEOUT)).current_leader(id, "start").await.map_err(|e| failed(&e))?;
+        raft.wait(Some(SELF_ELECTION_TIMEOUT + timing.election_timeout)).current_leader(id, "start").await.map_err(|e| failed(&e))?;
         // Everything committed before is applied before anyone is served.
         raft.ensure_linearizable().await.map_err(|e| failed(&e))?;
     }

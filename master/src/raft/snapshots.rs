@@ -30,6 +30,11 @@ impl SnapshotStore {
         Self { disk, writing: Arc::default(), durable: watch::Sender::new(Ok(index)) }
     }
 
+    /// Whether a write may keep its thread waiting.
+    pub(super) fn waits(&self) -> bool {
+        self.disk.waits()
+    }
+
     pub(super) fn load(&self) -> Result<Option<Vec<u8>>> {
         self.disk.get(disk::SNAPSHOT)
     }

@@ -6,7 +6,7 @@ use crate::raft::{self, Disk, NodeId, Raft};
 use common::envelope::AsJson;
 use common::limits::MAX_RPC_MESSAGE_BYTES;
 use common::schema::TableSpec;
-use common::time::Micros;
+use common::time::{Micros, Timing};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use openraft::BasicNode;
@@ -14,12 +14,13 @@ use protocol::rpc::master::Command;
 use protocol::rpc::net::{Io, Listening, Net, Tcp};
 use protocol::rpc::raft_service::raft_server::RaftServer;
 use redb::backends::InMemoryBackend;
+use redb::{BackendError, StorageBackend};
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 const DEADLINE: Duration = Duration::from_secs(40);
@@ -71,11 +72,46 @@ async fn throttle(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Un
     }
 }
 
+/// A Raft file whose syncs wait while the flag is set.
+#[derive(Debug)]
+struct StallingFile(InMemoryBackend, Arc<AtomicBool>);
+
+impl StorageBackend for StallingFile {
+    fn len(&self) -> Result<u64, BackendError> {
+        self.0.len()
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        self.0.read(offset, out)
+    }
+
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        self.0.set_len(len)
+    }
+
+    fn sync_data(&self) -> Result<(), BackendError> {
+        let began = Instant::now();
+        while self.1.load(Ordering::Relaxed) && began.elapsed() < DEADLINE {
+            // A real file is written on a blocking thread.
+            tokio::task::block_in_place(|| std::thread::sleep(SLICE));
+        }
+        self.0.sync_data()
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        self.0.write(offset, data)
+    }
+}
+
 /// Starts a node; node 1 bootstraps the group.
 async fn start(id: NodeId, net: &Arc<SlowNet>) -> (Raft, BasicNode) {
+    start_on(InMemoryBackend::new(), id, net).await
+}
+
+async fn start_on(file: impl StorageBackend, id: NodeId, net: &Arc<SlowNet>) -> (Raft, BasicNode) {
     let listening = net.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let address = listening.address.to_string();
-    let disk = Disk::in_memory(InMemoryBackend::new()).unwrap();
+    let disk = Disk::in_memory(file).unwrap();
     let raft = raft::start(&disk, id, (id == 1).then_some(address.as_str()), net.clone()).await.unwrap().raft;
     let links = std::sync::Arc::new(raft::PeerLinks::new(common::time::SystemClock::shared(), None));
     let service =
@@ -103,10 +139,28 @@ async fn group(net: &Arc<SlowNet>) -> Raft {
     leader
 }
 
+/// Three voters, the leader first. The leader has begun a write, and its disk stalls until the flag is cleared.
+async fn group_with_a_stalled_leader() -> ([Raft; 3], Arc<AtomicBool>) {
+    let (net, stalls) = (Arc::default(), Arc::<AtomicBool>::default());
+    let (leader, _) = start_on(StallingFile(InMemoryBackend::new(), stalls.clone()), 1, &net).await;
+    let (second, third) = (add_learner(&leader, 2, &net).await, add_learner(&leader, 3, &net).await);
+    let index = leader.change_membership(BTreeSet::from([1, 2, 3]), false).await.unwrap().log_id.index;
+    for follower in [&second, &third] {
+        follower.wait(Some(DEADLINE)).applied_index_at_least(Some(index), "the follower votes").await.unwrap();
+    }
+    stalls.store(true, Ordering::Relaxed);
+    leader.client_write_ff(entry(0, 0)).await.unwrap();
+    ([leader, second, third], stalls)
+}
+
+fn entry(table: usize, bytes: usize) -> Entry {
+    let spec = TableSpec { description: Some("x".repeat(bytes)), ..TableSpec::named(format!("raw.t{table}")) };
+    Entry { at: Micros(1), what: Operation::Command(AsJson(Command::CreateTable { spec })) }
+}
+
 /// Commits an entry of about `bytes`; returns its index.
 async fn write(leader: &Raft, table: usize, bytes: usize) -> u64 {
-    let spec = TableSpec { description: Some("x".repeat(bytes)), ..TableSpec::named(format!("raw.t{table}")) };
-    let entry = Entry { at: Micros(1), what: Operation::Command(AsJson(Command::CreateTable { spec })) };
+    let entry = entry(table, bytes);
     tokio::time::timeout(DEADLINE, leader.client_write(entry)).await.expect("the entry is committed").unwrap().log_id.index
 }
 
@@ -135,6 +189,26 @@ async fn a_large_entry_is_committed_without_an_election() {
     write(&leader, 0, 1600 << 10).await;
     write(&leader, 1, 0).await;
     assert_eq!(leader.metrics().borrow().current_term, term);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_keeps_its_followers_through_a_slow_sync() {
+    let (nodes, stalls) = group_with_a_stalled_leader().await;
+    let terms = || nodes.each_ref().map(|node| node.metrics().borrow().current_term);
+    let before = terms();
+    // A follower waits for at most four timeouts.
+    tokio::time::sleep(Timing::DEFAULT.election_timeout * 6).await;
+    stalls.store(false, Ordering::Relaxed);
+    assert_eq!(terms(), before);
+    write(&nodes[0], 1, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_whose_disk_hangs_is_replaced() {
+    let ([_leader, second, _third], stalls) = group_with_a_stalled_leader().await;
+    let elected = second.wait(Some(DEADLINE / 2)).metrics(|m| m.current_leader.is_some_and(|id| id != 1), "another leader").await;
+    stalls.store(false, Ordering::Relaxed);
+    assert!(elected.is_ok(), "{elected:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
