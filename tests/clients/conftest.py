@@ -5,8 +5,11 @@ from collections.abc import Iterator
 
 import pytest
 from harness import processes
+from harness.timing import periods
 from support import LONG, servers
 from support.postgres import Postgres, real_postgres
+
+__all__ = ["periods"]
 
 # Clients must reach only the servers that the tests start, with the credentials that the tests give them.
 for variable in list(os.environ):

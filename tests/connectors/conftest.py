@@ -5,22 +5,21 @@ from collections.abc import Iterator
 
 import pytest
 from harness import processes
+from harness.timing import FAILOVER, periods
 from kit import kafka_server, postgres_server, schema_registry, sources
 from support import LONG, servers
+
+__all__ = ["periods"]
 
 for variable in [name for name in os.environ if name.startswith("PG")]:
     del os.environ[variable]
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    # The run for another version of PostgreSQL leaves out the tests that do not use one.
-    if postgres_server.VERSION:
-        used = [item for item in items if "upstream" in getattr(item, "fixturenames", ()) or "postgres" in item.nodeid]
-        config.hook.pytest_deselected(items=[item for item in items if item not in used])
-        items[:] = used
     if not LONG:
-        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("long")])
-        items[:] = [item for item in items if not item.get_closest_marker("long")]
+        long = [item for item in items if item.get_closest_marker("long") and not item.get_closest_marker("short")]
+        config.hook.pytest_deselected(items=long)
+        items[:] = [item for item in items if item not in long]
 
 
 @pytest.fixture(scope="session")
@@ -47,7 +46,7 @@ def stele(shared_stele: servers.Stele) -> Iterator[servers.Stele]:
 @pytest.fixture(scope="session")
 def shared_cluster(binary: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[servers.Cluster]:
     folder = tmp_path_factory.mktemp("cluster")
-    with processes.cluster(binary, folder, gateway_options=[sources.secrets_option(folder)]) as roles:
+    with processes.cluster(binary, folder, gateway_options=[sources.secrets_option(folder)], variables=FAILOVER) as roles:
         yield servers.Cluster(binary, folder, roles)
 
 

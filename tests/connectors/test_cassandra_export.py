@@ -34,6 +34,7 @@ def target(stele, cassandra):
     return login(stele, cassandra)
 
 
+@pytest.mark.short
 def test_all_types_arrive(stele, cassandra, target):
     checks.export_samples(stele, "ctypes", target.connection())
     native = {"endless": float("-inf"), "at": -1, "day": date(1, 2, 3), "raw": b"\0\xff"}

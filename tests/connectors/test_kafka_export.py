@@ -31,6 +31,7 @@ def test_all_types_arrive_as_json(stele, kafka):
     assert found == {b'{"id":%d}' % key: checks.VALUES | numbers | {"id": key} for key in (1, 2)}
 
 
+@pytest.mark.short
 def test_all_types_arrive_as_avro_and_return_through_a_source(stele, kafka, registry):
     connection = {"url": kafka.url, "schema_registry": registry.url}
     checks.export_samples(stele, "kavro", connection | {"options": {"format": "avro"}})

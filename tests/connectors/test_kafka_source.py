@@ -82,6 +82,7 @@ def test_a_later_exclusion_warns_of_rows_whose_messages_have_expired(stele, kafk
     assert not source.catch_up()["warnings"]
 
 
+@pytest.mark.short
 def test_every_compression_is_read_and_bad_messages_become_dead_letters(stele, kafka):
     topic = kafka.create_topic()
     for number, codec in enumerate(["gzip", "snappy", "lz4", "zstd"]):
@@ -92,6 +93,7 @@ def test_every_compression_is_read_and_bad_messages_become_dead_letters(stele, k
     assert len(source.dead_letters()) == 4
 
 
+@pytest.mark.short
 def test_only_committed_messages_arrive_and_a_final_marker_counts_as_read(stele, kafka):
     topic, producer = kafka.create_topic(2), kafka.transactional_producer()
     source = capture(stele, topic)

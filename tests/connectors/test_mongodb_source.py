@@ -81,6 +81,7 @@ def test_a_private_path_in_the_id_needs_a_hashed_key(stele, db):
     assert len(rows) == 2 and "PRIVATE" not in str(rows)
 
 
+@pytest.mark.short
 def test_snapshot_and_stream_give_the_extended_json_of_every_type(stele, db):
     db.collection("t").insert_one({"_id": 1, **EXTREMES})
     source = capture(stele, db)
@@ -89,6 +90,7 @@ def test_snapshot_and_stream_give_the_extended_json_of_every_type(stele, db):
     assert [json.dumps(row["_rest"]) for row in source.rows("t", "id, _rest")] == [json_util.dumps(EXTREMES)] * 2
 
 
+@pytest.mark.short
 def test_updates_replacements_deletes_and_dead_letters(stele, db):
     t = db.collection("t")
     t.insert_many({"_id": n, "v": n, "text": "x" * 100_000} for n in range(5))

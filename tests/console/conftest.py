@@ -12,6 +12,9 @@ from harness.browser import ASSETS, Console, chromium, find_chromium
 from harness.data import create_table
 from harness.proxy import proxy
 from harness.rest import wait_for
+from harness.timing import periods
+
+__all__ = ["periods"]
 
 TABLE_NUMBERS = itertools.count()
 

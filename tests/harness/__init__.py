@@ -2,5 +2,8 @@
 
 - `server` starts and stops any program. `processes` does so for Stele, and `postgres` for PostgreSQL.
 - `rest` is a client, `derived` deploys and awaits derived tables, and `data` generates tables and projects.
-- `browser` and `proxy` drive the console. Only `browser` needs more than the standard library.
+- `timing` sets the leases and expiries of a test's processes.
+- `browser` and `proxy` drive the console.
+
+Only `browser` and `timing` need more than the standard library.
 """

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from .rest import DEADLINE_SECONDS, Rest, wait_for
-from .server import TOKEN, Server, environment
+from .server import TOKEN, Server, environment, free_port
 
 LISTENING = r"listening on (\S+)\n"
 FREE_PG_PORT = ("--pg-listen", "127.0.0.1:0")
@@ -27,7 +27,7 @@ class Process(Server):
     ) -> None:
         # With this variable a role exits when its stdin closes, so it does not outlive a killed test run.
         variables = {"STELE_END_WITH_STDIN": "1", **(variables or {})}
-        super().__init__([*command, "--listen", "127.0.0.1:0"], log, ready, seconds, variables, **options)
+        super().__init__([*command, "--listen", f"127.0.0.1:{free_port()}"], log, ready, seconds, variables, **options)
         self.address = self._command[-1] = self.announced(ready)
 
     @property

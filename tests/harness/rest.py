@@ -12,7 +12,8 @@ from typing import Any, TypeVar
 
 T = TypeVar("T")
 
-DEADLINE_SECONDS = 60.0
+# A debug build on a busy machine is slow, and a hang is longer.
+DEADLINE_SECONDS = 120.0
 # Applying 10,000 definitions is one request.
 REQUEST_TIMEOUT_SECONDS = 900.0
 

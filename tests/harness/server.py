@@ -1,10 +1,13 @@
 """A server as a child process: its start, its log and its end."""
 
+import itertools
 import os
 import re
+import secrets
 import signal
 import socket
 import subprocess
+from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -23,18 +26,37 @@ INHERITED = {name: os.environ[name] for name in os.environ.get("STELE_TEST_INHER
 TOKEN = INHERITED.get("STELE_TOKEN")
 AUTH_HEADERS = {"authorization": f"Bearer {TOKEN}"} if TOKEN else {}
 AUTH_LINE = f"authorization: Bearer {TOKEN}\r\n" if TOKEN else ""
+# The variable with the periods of a process. `timing` sets it for tests.
+TIMING = "STELE_TEST_TIMING"
+# Linux gives these ports to no other socket by itself. The Rust tests take theirs from the same range.
+LASTING_PORTS = range(30_000, 32_768)
+MAX_RESERVED_PORTS = 128
+
+_candidates = itertools.islice(itertools.cycle(LASTING_PORTS), secrets.randbelow(len(LASTING_PORTS)), None)
+_reservations: deque[socket.socket] = deque()
 
 
 def environment() -> dict[str, str]:
-    """This process's environment without HTTP proxies, and with only the inherited settings of Stele."""
+    """This process's environment without HTTP proxies, and with only the inherited settings and the periods of Stele."""
     others = {name: value for name, value in os.environ.items() if not name.startswith("STELE_") and not name.lower().endswith("_proxy")}
-    return others | INHERITED
+    return others | INHERITED | ({TIMING: os.environ[TIMING]} if TIMING in os.environ else {})
 
 
 def free_port() -> int:
-    """For a server that cannot choose a port by itself."""
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
+    """A port that stays free while its server restarts. A UDP socket with its number reserves it against other test processes."""
+    for port in itertools.islice(_candidates, len(LASTING_PORTS)):
+        reservation = socket.socket(type=socket.SOCK_DGRAM)
+        try:
+            reservation.bind(("127.0.0.1", port))
+            socket.create_server(("127.0.0.1", port)).close()
+        except OSError:
+            reservation.close()
+            continue
+        _reservations.append(reservation)
+        if len(_reservations) > MAX_RESERVED_PORTS:
+            _reservations.popleft().close()
+        return port
+    raise AssertionError(f"no port of {LASTING_PORTS} is free")
 
 
 class Server:

@@ -6,10 +6,13 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from harness.timing import periods
 from history.families import FAMILIES
 from history.trial import Bench, Trial
 from kit import postgres_server
 from support import LONG
+
+__all__ = ["periods"]
 
 # Clients must reach only the servers that the test starts.
 for variable in list(os.environ):

@@ -20,6 +20,7 @@ mod open_bucket;
 mod process;
 mod proxy;
 pub mod stage_workers;
+mod timing;
 pub mod tls;
 pub mod tools;
 mod usage;

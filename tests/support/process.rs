@@ -4,7 +4,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use super::DEADLINE;
+use super::{DEADLINE, timing};
+use common::time::Timing;
 
 /// The value of a variable, if `STELE_TEST_INHERIT` lists its name. `bench/all.sh` turns authentication on in this way.
 pub fn inherited(name: &str) -> Option<String> {
@@ -19,7 +20,7 @@ pub fn stele() -> Command {
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("STELE_") && inherited(name).is_none()) {
         command.env_remove(name);
     }
-    command.stdin(Stdio::null());
+    command.env(Timing::VARIABLE, timing::periods()).stdin(Stdio::null());
     command
 }
 

@@ -1,8 +1,9 @@
 //! Programs that tests install for themselves, once for all checkouts.
 
 use super::{skipped, wait_for};
+use std::cell::RefCell;
 use std::fs::{self, File};
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::LazyLock;
@@ -62,11 +63,16 @@ pub fn python(test: &str) -> Option<Command> {
 /// A free port that stays free for a restart: below those that the system gives away, also to clients that look for it.
 ///
 /// Ports are taken in sequence from a random start, so that no test gets the port of another test's stopped process.
+/// Until the test ends, a UDP socket with the same number reserves the port against other test processes.
 pub fn lasting_port() -> u16 {
     static NEXT: LazyLock<AtomicU16> = LazyLock::new(|| AtomicU16::new((common::store::nonce() % u128::from(LASTING_PORTS)) as u16));
+    thread_local!(static RESERVED: RefCell<Vec<UdpSocket>> = const { RefCell::new(Vec::new()) });
     wait_for("a free port", || {
         let port = FIRST_LASTING_PORT + NEXT.fetch_add(1, Ordering::Relaxed) % LASTING_PORTS;
-        TcpListener::bind(("127.0.0.1", port)).is_ok().then_some(port)
+        let reservation = UdpSocket::bind(("127.0.0.1", port)).ok()?;
+        TcpListener::bind(("127.0.0.1", port)).ok()?;
+        RESERVED.with_borrow_mut(|reserved| reserved.push(reservation));
+        Some(port)
     })
 }
 

@@ -19,7 +19,9 @@ def install(installer: str, script: str) -> str:
     """Returns the output of a script that can call the functions of .ci/tools.sh."""
     if not shutil.which(installer):
         pytest.skip(f"needs {installer} to install the server")
-    return programs.run("bash", "-c", f"source .ci/tools.sh && {script}", env=os.environ, cwd=ROOT).strip()
+    # Several test processes may need a server at once.
+    locked = f'source .ci/tools.sh && mkdir -p "$tools" && exec 8>"$tools/{installer}-servers.lock" && flock 8 && {script}'
+    return programs.run("bash", "-c", locked, env=os.environ, cwd=ROOT).strip()
 
 
 def certificates(binary: str, folder: Path) -> Path:

@@ -5,6 +5,9 @@ from collections.abc import Iterator
 
 import pytest
 from harness import processes
+from harness.timing import periods
+
+__all__ = ["periods"]
 
 for variable in [name for name in os.environ if name.startswith(("PG", "DBT_"))]:
     del os.environ[variable]

@@ -242,13 +242,11 @@ fn assert_purged_after_a_kill(options: &'static [&'static str], kill_when: fn(&V
 }
 
 #[test]
-#[ignore = "waits a minute for WAL segments to expire; .ci/long runs it"]
 fn no_file_has_the_marker_after_a_kill_during_the_purge() {
     assert_purged_after_a_kill(&["--disk-cache-bytes", "67108864"], |erasure| erasure["state"] == "purging");
 }
 
 #[test]
-#[ignore = "waits a minute for WAL segments to expire; .ci/long runs it"]
 fn no_file_has_the_marker_after_a_kill_during_the_deletes_with_an_object_wal() {
     assert_purged_after_a_kill(&["--disk-cache-bytes", "67108864", "--log", "object"], |erasure| erasure["started"] == true);
 }
@@ -280,7 +278,7 @@ fn a_restore_uses_the_corrected_subject_column() {
 }
 
 #[test]
-#[ignore = "an erasure takes over a minute: .ci/long derived"]
+#[ignore = "long: run by .ci/long"]
 fn a_receipt_lists_history_that_an_environment_has_inherited() {
     let shops = "name: raw.shops\nkey: [id: int64]\ncolumns: {sender: string}\nsubject: {column: sender, kind: shop}\n";
     let project = Project::deploy(&[], &[("sources/messages.yaml", MESSAGES), ("sources/shops.yaml", shops), ("derived/s.yaml", SENDERS)]);
@@ -295,7 +293,7 @@ fn a_receipt_lists_history_that_an_environment_has_inherited() {
 }
 
 #[test]
-#[ignore = "an erasure takes over a minute: .ci/long derived"]
+#[ignore = "long: run by .ci/long"]
 fn a_receipt_lists_the_split_points_of_tablets_that_are_merged_after_the_purge() {
     let users = "name: raw.users\nkey: [user_id: string]\nsubject: {column: user_id}\nhistory: 1d\n";
     let count = "name: app.count\nsql: select count(*) as users from raw.users\n";

@@ -158,7 +158,7 @@ fn an_erasure_reaches_a_history_with_a_declared_subject_and_the_statistics() {
 }
 
 #[test]
-#[ignore = "two erasures take over two minutes: .ci/long derived"]
+#[ignore = "long: run by .ci/long"]
 fn a_history_loses_earlier_subjects_when_it_declares_its_own() {
     let project = project_with_history("");
     let listed = |id: u64| {
