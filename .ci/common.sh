@@ -27,6 +27,9 @@ command -v rsync >/dev/null || debian_packages rsync
 # Selects every crate, and the connectors that the default build leaves out.
 everything=(--locked --workspace --features stele/all-connectors)
 
+# The binaries of this run. They are hard links, so they must be on the file system of the build.
+records="$(realpath --canonicalize-missing "$CARGO_TARGET_DIR/run-$$")"
+binary="$(realpath --canonicalize-missing "${STELE_TEST_BINARY:-$records/stele}")"
 test_log="$(mktemp)"
 timings="$(mktemp)"
 
@@ -47,9 +50,19 @@ step() {
   return "$status"
 }
 
-# with_program CONDA_PACKAGE PROGRAM [ARGUMENT...]: runs a program, or says that it is missing.
+# check NAME COMMAND...: a step whose failure does not end the script. `all_passed` reports it.
+check() {
+  set +e
+  (step "$@")
+  set -e
+}
+
+all_passed() { ! grep --quiet ' FAILED$' "$timings"; }
+
+# with_program CONDA_PACKAGE PROGRAM [ARGUMENT...]: runs a program, and installs it first if it is missing.
 with_program() {
-  if has_program "$2" "$1"; then "${@:2}"; else echo "SKIPPED ${*:2}: it needs $2, or micromamba to install it"; fi
+  if ! command -v "$2" >/dev/null; then conda_packages "$2" "$1"; fi
+  "${@:2}"
 }
 
 # in_parallel FUNCTION FUNCTION: runs both to their end, and fails if either fails. The second one's output follows the first one's.
@@ -67,58 +80,26 @@ in_parallel() {
   return "$status"
 }
 
-cargo_test() { .ci/cargo test "${everything[@]}" "$@" 2>&1 | tee -a "$test_log"; }
+# Only root can install them. For other users, the tests that lack one fail with its name.
+system_packages() { if [ "$(id -u)" -eq 0 ]; then debian_packages "$@"; fi; }
 
-# Compares the SQL of a binary with PostgreSQL's. Without PostgreSQL, pytest reports the test as skipped.
-test_sql() {
+# The tests install the other database servers and clients on first use.
+install_suite_tools() {
+  system_packages postgresql prometheus victoria-metrics curl ruby-activerecord ruby-pg chromium
   python_packages
-  if [ "$(id -u)" -eq 0 ]; then debian_packages postgresql || true; fi
-  STELE="$1" STELE_SQL_REPORT="$CARGO_TARGET_DIR/sql-report.txt" PYTHONDONTWRITEBYTECODE=1 pytest -p no:cacheprovider --quiet -rs tests/sql
+  client_tools python
 }
 
-# test_console BINARY [PYTEST_OPTION...]: drives the console in Chromium. Without it, pytest names each test that it skips.
-test_console() {
-  python_packages
-  if ! command -v chromium >/dev/null && [ "$(id -u)" -eq 0 ]; then debian_packages chromium; fi
-  if [ "$(id -u)" -eq 0 ]; then debian_packages postgresql || true; fi
-  STELE_TEST_BINARY="$1" PYTHONDONTWRITEBYTECODE=1 pytest -p no:cacheprovider --verbose --no-header "${@:2}" tests/console
+# record_tests [CARGO_ARGUMENT...]: runs the README's `cargo test --workspace`, with a runner that leaves the tests to `pool`.
+record_tests() {
+  mkdir -p "$records"
+  .ci/cargo test "${everything[@]}" --config "target.'cfg(all())'.runner = ['$PWD/.ci/record-test', '$records']" "$@"
 }
 
-# test_clients BINARY [PYTEST_OPTION...]: runs real clients against a binary. pytest names each test that lacks a program.
-test_clients() {
-  if [ "$(id -u)" -eq 0 ]; then debian_packages postgresql prometheus victoria-metrics curl ruby-activerecord ruby-pg || true; fi
-  tests/clients/run.sh "$@"
-}
-
-# Runs sources and exports against real databases. The fixtures install all servers but PostgreSQL.
-test_connectors() {
-  if [ "$(id -u)" -eq 0 ]; then debian_packages postgresql || true; fi
-  tests/connectors/run.sh "$1"
-}
-
-# Also runs the tests that use PostgreSQL on its oldest, a middle and its newest version. The MySQL tests list their own versions.
-test_connector_versions() {
-  local version failed=0
-  test_connectors "$1" || failed=1
-  for version in 13 15 18; do
-    # The first run has used the system's newest version.
-    if [ "$version" = "$(find /usr/lib/postgresql -mindepth 1 -maxdepth 1 -printf '%f\n' 2>/dev/null | sort -n | tail -1)" ]; then continue; fi
-    printf '\n== connectors on PostgreSQL %s\n' "$version"
-    STELE_TEST_POSTGRES="$version" tests/connectors/run.sh "$1" || failed=1
-  done
-  return "$failed"
-}
-
-# Logs in to a real Keycloak, which the tests install with Maven.
-test_keycloak() {
-  if ! command -v chromium >/dev/null && [ "$(id -u)" -eq 0 ]; then debian_packages chromium; fi
-  STELE_TEST_SUITE=keycloak tests/clients/run.sh "$1"
-}
-
-# Drives clusters through random histories of changes. Without PostgreSQL, pytest reports them as skipped.
-test_histories() {
-  if [ "$(id -u)" -eq 0 ]; then debian_packages postgresql || true; fi
-  tests/histories/run.sh "$@"
+# pool [OPTION...] PART...
+pool() {
+  STELE_SQL_REPORT="$CARGO_TARGET_DIR/sql-report.txt" python3 -B -u .ci/pool.py --records "$records" --binary "$binary" "$@" |
+    tee -a "$test_log"
 }
 
 summary() {
@@ -126,6 +107,6 @@ summary() {
   cat "$timings"
   timing "$SECONDS" total
   awk '/^test result:/ { passed += $4; failed += $6 } END { if (NR) printf "%d passed, %d failed\n", passed, failed }' "$test_log"
-  rm -f "$test_log" "$timings"
+  rm -rf "$test_log" "$timings" "$records"
 }
 trap summary EXIT

@@ -14,3 +14,6 @@ select_parts() {
     fi
   done
 }
+
+# selected PATTERN: whether one of the parts matches.
+selected() { [[ " ${parts[*]} " =~ \ ($1)\  ]]; }

@@ -41,11 +41,13 @@ debian_root() {
 conda_packages() {
   local prefix="$tools/$1"
   shift
-  if [ "$(cat "$prefix/packages" 2>/dev/null)" != "$*" ]; then
+  mkdir -p "$tools"
+  (
+    flock 9
+    if [ "$(cat "$prefix/packages" 2>/dev/null)" = "$*" ]; then exit; fi
     # With --quiet, micromamba would hide its errors too.
-    micromamba create --yes --prefix "$prefix" --channel conda-forge "$@" >/dev/null || return
-    echo "$*" >"$prefix/packages"
-  fi
+    micromamba create --yes --prefix "$prefix" --channel conda-forge "$@" >/dev/null && echo "$*" >"$prefix/packages"
+  ) 9>"$prefix.lock" || return
   PATH="$prefix/bin:$PATH"
 }
 
@@ -109,6 +111,19 @@ prometheus_3() {
       -ldflags "-s -w -X github.com/prometheus/common/version.Version=3.$version" "$module/cmd/prometheus" || return
   fi
   echo "$prefix/prometheus"
+}
+
+# Builds release 0.4.0 from the git history, in its own release profile, and prints its path. That takes two hours on two cores, once.
+previous_binary() {
+  local commit=2366fcd4
+  local prefix="$tools/stele-$commit"
+  if [ ! -x "$prefix/stele" ]; then
+    mkdir -p "$prefix/source"
+    git -C "$repository" archive "$commit" | tar --extract --directory "$prefix/source" || return
+    (cd "$prefix/source" && CARGO_TARGET_DIR=target cargo build --locked --release >&2 && mv target/release/stele ..) || return
+    rm -r "$prefix/source"
+  fi
+  echo "$prefix/stele"
 }
 
 # Installs the console's linters and type checker, at the versions of its lock file.

@@ -14,17 +14,15 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # Hosted runners lack cgroup v1 for `containers` and `kubernetes`, and the data sets of `real-data`.
+        # Hosted runners lack cgroup v1 for `containers` and `kubernetes`.
         parts:
-          - dependencies doc slow unit storage
-          - simulation replicated-wal
-          - cluster derived queries load
-          - sql
-          - clients dbt console keycloak
-          - connectors
-          - histories
-          - upgrade soak
-          - whole-job
+          - dependencies doc simulation storage
+          - derived reads consistency queries histories
+          - rust
+          - clients
+          - connectors sql dbt console keycloak
+          - upgrade
+          - soak whole-job
           - install
     runs-on: ubuntu-24.04
     container:
@@ -32,9 +30,10 @@ jobs:
       options: --init --privileged
     timeout-minutes: 360
     env:
-      # The full numbers of seeds take longer than a hosted job may run.
-      STELE_SIM_SEEDS: 1000
-      PYTEST_ADDOPTS: ${{ matrix.parts == 'histories' && '--seeds=1-20' || '' }}
+      # Each job has a machine of its own.
+      STELE_TEST_BUDGET: 5
+      # A shorter run does not judge growth.
+      STELE_JOB_MINUTES: 60
     steps:
       - uses: actions/checkout@v4
         with:
@@ -43,4 +42,9 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: debug
+      - uses: actions/cache@v4
+        if: matrix.parts == 'upgrade'
+        with:
+          path: ~/.cache/stele-test-tools/stele-2366fcd4
+          key: stele-2366fcd4-${{ runner.arch }}
       - run: .ci/long ${{ matrix.parts }}

@@ -31,6 +31,6 @@ lint_node() {
   (cd tests/clients/node && eslint --max-warnings 0 .)
 }
 
-if command -v go >/dev/null; then lint_go; else echo "SKIPPED the checks of tests/clients/go: they need Go"; fi
-if command -v mvn >/dev/null; then lint_java; else echo "SKIPPED the checks of tests/clients/java: they need Maven and JDK 25"; fi
-if command -v npm >/dev/null; then lint_node; else echo "SKIPPED the checks of tests/clients/node: they need npm"; fi
+lint_go
+lint_java
+lint_node

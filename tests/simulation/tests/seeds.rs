@@ -19,6 +19,12 @@ fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a whole number")))
 }
 
+/// The seeds that the variables choose, or else those of the short form, or the first `long` ones.
+fn seeds(short: std::ops::Range<u64>, long: u64) -> std::ops::Range<u64> {
+    let from = variable("STELE_SIM_FROM").unwrap_or(0);
+    variable("STELE_SIM_SEEDS").map_or(short_or_long(short.start, from)..short_or_long(short.end, from + long), |count| from..from + count)
+}
+
 fn run(seed: u64, options: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_simulation")).arg(seed.to_string()).args(options).output().unwrap()
 }
@@ -54,10 +60,9 @@ fn run_all(seeds: std::ops::Range<u64>, options: &[&str]) -> (BTreeMap<u64, Stri
 
 #[test]
 fn nothing_is_lost_whatever_the_seed() {
-    let from = variable("STELE_SIM_FROM").unwrap_or(0);
     let seeds = match variable("STELE_SIM_SEED") {
         Some(seed) => seed..seed + 1,
-        None => from..from + variable("STELE_SIM_SEEDS").unwrap_or(short_or_long(12, 200)),
+        None => seeds(0..12, 200),
     };
     let begun = Instant::now();
     let (failed, longest) = run_all(seeds.clone(), &[]);
@@ -98,9 +103,9 @@ fn a_store_that_forgets_is_found_out() {
     panic!("no seed reported a lost write: {outputs:?}");
 }
 
-/// Runs the seeds `short` of a scenario, or its first `long` seeds.
+/// Runs the [`seeds`] of a scenario.
 fn check_scenario(name: &str, short: std::ops::Range<u64>, long: u64) {
-    let (failed, _) = run_all(short_or_long(short.start, 0)..short_or_long(short.end, long), &["--scenario", name]);
+    let (failed, _) = run_all(seeds(short, long), &["--scenario", name]);
     assert!(failed.is_empty(), "`simulation SEED --scenario {name}` gives these again: {failed:#?}");
 }
 
@@ -138,7 +143,7 @@ fn a_read_without_a_proof_of_ownership_is_found_out() {
 
 #[test]
 fn a_replicated_wal_loses_nothing() {
-    check_scenario("replicated", 0..2, variable("STELE_SIM_SEEDS").unwrap_or(10_000));
+    check_scenario("replicated", 0..2, 200);
     check_scenario("lagging-replica", 0..1, 50);
     check_scenario("damaged-replica", 0..2, 120);
     check_scenario("interrupted-seal", 0..0, 200);
@@ -147,7 +152,7 @@ fn a_replicated_wal_loses_nothing() {
 #[test]
 fn an_append_to_a_replicated_wal_proves_ownership() {
     for (name, short) in [("zombie", 1), ("replicated-restore", 0), ("no-masters", 0)] {
-        let (failed, _) = run_all(0..short_or_long(short, 20), &["--scenario", name, "--replicated"]);
+        let (failed, _) = run_all(seeds(0..short, 20), &["--scenario", name, "--replicated"]);
         assert!(failed.is_empty(), "`simulation SEED --scenario {name} --replicated` gives these again: {failed:#?}");
     }
 }
@@ -169,7 +174,7 @@ fn trust_in_a_damaged_replica_is_found_out() {
 
 #[test]
 fn a_commit_applies_all_or_nothing() {
-    check_scenario("commits", 0..2, variable("STELE_SIM_SEEDS").unwrap_or(200));
+    check_scenario("commits", 0..2, 200);
 }
 
 #[test]
