@@ -13,6 +13,8 @@ from xml.etree import ElementTree
 ROOT = Path(__file__).resolve().parent.parent
 LONG = os.environ.get("STELE_TEST_LONG") == "1"
 
+Outcome = Literal["passed", "failed", "skipped"]
+
 # Unit tests that share a process. Most take less time than its start.
 UNIT_TESTS_PER_JOB = 20
 # Each test of these binaries is a job, because it starts processes.
@@ -47,7 +49,7 @@ class Result:
     """The end of one test. `name` selects it with `-k`."""
 
     name: str
-    outcome: Literal["passed", "failed", "skipped"]
+    outcome: Outcome
     seconds: float
     reason: str = ""
 
@@ -80,23 +82,31 @@ class RustJob(Job):
     """Tests of one binary, which run one after another."""
 
     target: str = ""
+    names: tuple[str, ...] = ()
+
+    def arguments(self, scratch: Path) -> list[str]:
+        return [*self.command, "--test-threads=1", "--include-ignored", "--exact", *self.names]
 
     def results(self, lines: list[tuple[float, str]], scratch: Path) -> list[Result]:
-        # libtest prints `test NAME ... ` at the start and the outcome at the end. Uncaptured output can lie between them.
-        results, name, reason, began = [], "", "", 0.0
+        # libtest prints `test NAME ... ` when a test starts, and ends the line with its outcome. Uncaptured output can lie between them.
+        outputs: dict[str, list[tuple[float, str]]] = {}
+        current: list[tuple[float, str]] = []
         for at, line in lines:
-            if not name and (start := re.match(r"test (\S+)(?: - should panic)? \.\.\. (.*)", line)):
-                name, line = f"{self.target}::{start[1]}", start[2]
-            if skip := re.search(r"SKIPPED \S+: (.*)", line):
-                reason = skip[1]
-            if name and re.fullmatch(r"ok|FAILED|ignored.*", line):
-                if line == "FAILED":
-                    results.append(Result(name, "failed", at - began))
-                elif line == "ok":
-                    results.append(Result(name, "skipped" if reason else "passed", at - began, reason))
-                name, reason, began = "", "", at
-        # The process has died in this test.
-        return [*results, Result(name, "failed", 0)] if name else results
+            if (start := re.match(r"test (\S+) .*?\.\.\.", line)) and start[1] in self.names:
+                current = outputs.setdefault(start[1], [])
+            current.append((at, line))
+        text = "".join(f"{line}\n" for _, line in lines)
+        failed = text.rpartition("\nfailures:\n")[2].split() if "\ntest result: FAILED" in text else []
+        if "\ntest result: " not in text:
+            # The process has died in its last test.
+            failed = list(outputs)[-1:]
+        results, began = [], 0.0
+        for name, output in outputs.items():
+            reason = next((skip[1] for _, line in output if (skip := re.search("SKIPPED .*?: (.*)", line))), "")
+            outcome: Outcome = "failed" if name in failed else "skipped" if reason else "passed"
+            results.append(Result(f"{self.target}::{name}", outcome, output[-1][0] - began, reason))
+            began = output[-1][0]
+        return results
 
 
 @dataclass(frozen=True)
@@ -135,8 +145,7 @@ def rust_jobs(records: Path, binary: str, filters: list[str], skips: list[str]) 
         names = [name for name in list_tests(program, variables) if name not in ignored and is_chosen(f"{target}::{name}", filters, skips)]
         for group in itertools.batched(names, 1 if target in INTEGRATION_BINARIES else UNIT_TESTS_PER_JOB, strict=False):
             title = f"{target}::{group[0]}" + (f" and {len(group) - 1} more" if len(group) > 1 else "")
-            command = [program, "--test-threads=1", "--include-ignored", "--exact", *group]
-            jobs.append(RustJob("rust", title, command, folder, variables, target == EXCLUSIVE_BINARY, target=target))
+            jobs.append(RustJob("rust", title, [program], folder, variables, target == EXCLUSIVE_BINARY, target=target, names=group))
     if not jobs and not filters:
         raise SystemExit(f"`cargo test` has recorded no test in {records}")
     # Slow jobs come first, so that the last ones end together.
