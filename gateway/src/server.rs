@@ -39,7 +39,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 const RUNNER_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Migrates the catalog before the gateway uses it, and returns the task that keeps it migrated.
-pub type Migrate = fn(Arc<Cluster>, Sql) -> BoxFuture<'static, BoxFuture<'static, ()>>;
+pub type Migrate = fn(Arc<Cluster>, Arc<Sql>) -> BoxFuture<'static, BoxFuture<'static, ()>>;
 
 /// A running gateway.
 pub struct Gateway {

@@ -16,7 +16,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// Migrates the catalog, and returns the task that keeps it migrated.
-pub fn migrate(cluster: Arc<Cluster>, sql: Sql) -> BoxFuture<'static, BoxFuture<'static, ()>> {
+pub fn migrate(cluster: Arc<Cluster>, sql: Arc<Sql>) -> BoxFuture<'static, BoxFuture<'static, ()>> {
     Box::pin(async move {
         let context = Context { cluster, sql };
         let migrated = tokio::time::timeout(START_TIMEOUT, run_until_done(&context)).await.ok();

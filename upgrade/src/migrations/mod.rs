@@ -21,7 +21,7 @@ pub(crate) struct Context {
     pub(crate) cluster: Arc<Cluster>,
     /// The gateway's own SQL workers.
     #[expect(dead_code, reason = "no migration compiles SQL")]
-    pub(crate) sql: Sql,
+    pub(crate) sql: Arc<Sql>,
 }
 
 /// One step towards the present form of the catalog.
