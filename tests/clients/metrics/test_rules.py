@@ -40,7 +40,8 @@ def start(evaluator, table, receiver, folder):
     for old, new in {"1m": "1s", "\\\n": "", "examples/": f"{ROOT}/examples/", **addresses}.items():
         text = text.replace(old, new)
     if evaluator == "Prometheus":
-        return prometheus(folder, yaml.safe_load(text))
+        # The first notification precedes the discovery of the receiver.
+        return prometheus(folder, yaml.safe_load(text), "--rules.alert.resend-delay=1s")
     if not shutil.which("vmalert"):
         pytest.skip("needs Debian's package victoria-metrics")
     return Server([*shlex.split(text), "-remoteWrite.flushInterval=200ms"], folder / "vmalert.log")
