@@ -36,7 +36,7 @@ pub enum Test {
     IsNull,
     /// Not null.
     IsNotNull,
-    /// A test of a string, or of a member of a JSON object. Servers of release 0.1.0 refuse it.
+    /// A test of a string, or of a member of a JSON object.
     Text(TextTest),
 }
 

@@ -80,7 +80,7 @@ pub struct CheckpointTask {
     /// The version that the next put creates.
     next: u64,
     chain: Option<Chain>,
-    /// Whether the newest version is an increment, which earlier releases cannot read. A full checkpoint is then due.
+    /// Whether the newest version is an increment. A full checkpoint is then due, so that a restore reads one object.
     ends_in_increment: bool,
     /// The newest version at the last deletion of old ones.
     trimmed: u64,
@@ -200,15 +200,15 @@ impl CheckpointTask {
         self.fenced.clone()
     }
 
-    /// Copies until `stop`, and once more then if something has changed. `reads_increments` tells whether all masters do.
-    pub async fn run(mut self, mut stop: watch::Receiver<bool>, reads_increments: impl Fn() -> bool + Send) {
+    /// Copies until `stop`, and once more then if something has changed.
+    pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
         loop {
             let stopped = tokio::select! {
                 _ = stop.wait_for(|stop| *stop) => true,
                 () = self.due() => false,
             };
             let is_awaited = *self.wanted.borrow() > *self.copied.borrow();
-            let may_increment = is_awaited && !stopped && reads_increments();
+            let may_increment = is_awaited && !stopped;
             if let Err(e) = self.copy(may_increment).await {
                 if e.kind == ErrorKind::Fenced {
                     tracing::error!(error = %e, "this group of masters has been replaced");

@@ -35,7 +35,7 @@ pub enum Operation {
     Command(AsJson<Command>),
     /// The leader's own.
     Change(Change),
-    /// Independent commands, each applied as if it had its own entry. Needs log format 7.
+    /// Independent commands, each applied as if it had its own entry.
     Batch(Vec<AsJson<Command>>),
 }
 
@@ -158,7 +158,7 @@ pub enum Change {
     ForgetRetired,
     /// Ends claims that nobody has kept; their runs are aborted.
     ExpireClaims(Vec<ClaimId>),
-    /// What releases up to 0.2.0 commit instead of [`Self::Resynced`].
+    /// What logs before format 6 have instead of [`Self::Resynced`].
     Verified {
         /// The table.
         table: TableId,
@@ -181,44 +181,44 @@ pub enum Change {
     /// Creates those of these system tables that are missing, and gives the others the columns that they lack. It says how they are, for
     /// other masters, and this one when it reads its log again, may be of another build.
     SystemTables(AsJson<Vec<TableSpec>>),
-    /// As [`Self::Begin`], but it also moves a tablet whose WAL is on its server's disk. Needs log format 2.
+    /// As [`Self::Begin`], but it also moves a tablet whose WAL is on its server's disk.
     BeginOnAnyWal {
         /// What to do, as its JSON document.
         procedure: AsJson<Procedure>,
         /// The trigger.
         why: String,
     },
-    /// Removes those of these servers that are dead and that no tablet needs. Needs log format 2.
+    /// Removes those of these servers that are dead and that no tablet needs.
     ForgetServers(Vec<ServerId>),
-    /// Restores a forgotten server that has reported again, as a dead one. Needs log format 2.
+    /// Restores a forgotten server that has reported again, as a dead one.
     RecallServer {
         /// The server.
         server: ServerId,
         /// The incarnation that has reported.
         incarnation: Incarnation,
     },
-    /// Tablets have done the work of a flush or compaction. Needs log format 2.
+    /// Tablets have done the work of a flush or compaction.
     TabletsMaintained {
         /// The procedure.
         procedure: ProcedureId,
         /// The tablets that have reported success.
         tablets: Vec<TabletId>,
     },
-    /// A tablet cannot do the work of a flush or compaction. Needs log format 2.
+    /// A tablet cannot do the work of a flush or compaction.
     MaintenanceFailed {
         /// The procedure.
         procedure: ProcedureId,
         /// The reason.
         error: String,
     },
-    /// What the tablets of a derived table have, after a restore of the masters or the loss of a WAL. Needs log format 6.
+    /// What the tablets of a derived table have, after a restore of the masters or the loss of a WAL.
     Resynced {
         /// The table.
         table: TableId,
         /// From the manifests of all its tablets.
         found: TabletRuns,
     },
-    /// A tablet's manifest no longer needs the WAL that an operator has given up. Needs log format 6.
+    /// A tablet's manifest no longer needs the WAL that an operator has given up.
     WalAbandoned {
         /// The tablet.
         tablet: TabletId,
@@ -227,7 +227,7 @@ pub enum Change {
         /// Whether writes may be missing.
         has_lost: bool,
     },
-    /// A step in the backups of the cluster. Needs log format 6.
+    /// A step in the backups of the cluster.
     Backup(AsJson<Box<BackupStep>>),
 }
 

@@ -121,7 +121,7 @@ async fn claimed_addresses(store: &SharedStore) -> Result<BTreeSet<String>> {
     Ok(addresses)
 }
 
-/// `None` from a master that is down, lacks the store, or runs an older release.
+/// `None` from a master that is down or lacks the store.
 async fn ask(net: &SharedNet, address: &str, mark: u64) -> Option<bool> {
     let (mut client, question) = (RaftClient::new(channel::lazy(net, address).ok()?), frame(&mark).ok()?);
     read(tokio::time::timeout(ANSWER_TIMEOUT, client.sees_mark(question)).await.ok()?.ok()?.get_ref()).ok()

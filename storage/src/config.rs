@@ -1,6 +1,6 @@
 //! Settings of the engine.
 
-use crate::format::{SstableVersion, WriteVersion};
+use crate::format::SstableVersion;
 use crate::pins::{NothingPinned, ObjectPins};
 use crate::wal::ObjectLogSettings;
 use common::ids::{Incarnation, ServerId};
@@ -63,8 +63,8 @@ pub struct EngineConfig {
     /// A tablet with less than this unflushed is copied to the log's end instead of being flushed. More: fewer tiny
     /// SSTables, more log written twice.
     pub log_copy_bytes: usize,
-    /// The format of new SSTables. Default: the newest. In a cluster, every process must be able to read it.
-    pub sstable_version: WriteVersion,
+    /// The format of new SSTables. Default: the newest. Tests of the readers select others.
+    pub sstable_version: SstableVersion,
     /// Uncompressed bytes of an SSTable block, wide columns apart. More: better compression and faster scans, dearer
     /// point reads that miss the cache. A table with a key such as `(user_id, at)` gets half of it.
     pub block_bytes: usize,
@@ -215,7 +215,7 @@ impl EngineConfig {
             log_bytes: 256 << 20,
             log_segments: 600,
             log_copy_bytes: 64 << 10,
-            sstable_version: WriteVersion::new(SstableVersion::NEWEST),
+            sstable_version: SstableVersion::NEWEST,
             block_bytes: 128 << 10,
             block_rows: 4096,
             wide_block_bytes: 24 << 10,

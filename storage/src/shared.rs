@@ -36,8 +36,6 @@ pub(crate) struct Shared {
     pub(crate) wake: Notify,
     /// The master's time as it was last heard, in µs; `i64::MAX` before.
     pub(crate) master_time: AtomicI64,
-    /// See [`crate::Engine::set_wal_growth`].
-    pub(crate) wal_may_grow: AtomicBool,
     /// Compactions at once.
     pub(crate) compactions: Semaphore,
     /// Bounds the throughput of compactions.

@@ -9,7 +9,6 @@ use protocol::config::{LogKind, TabletServerConfig};
 use protocol::runtime::RuntimeEnv;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::format::{SstableVersion, WriteVersion};
 use storage::{CompactionConfig, DiskCacheConfig, EngineConfig, LogConfig, ScrubConfig};
 
 /// In a spike, a write waits this long for a flush to free memory. The gateways' write buffers bound the bytes that wait.
@@ -49,8 +48,6 @@ pub fn engine_settings(
     EngineConfig {
         remote_store: config.has_remote_store(),
         former_log_dir: Some(data.log_dir()),
-        // Until the leader says that all processes read a newer one.
-        sstable_version: WriteVersion::new(SstableVersion::V4),
         memtable_bytes,
         series_memtable_bytes: config.series_memtable_bytes,
         cache_bytes,

@@ -286,10 +286,7 @@ impl Heartbeat {
         for &(server, incarnation) in &assignments.wal.prefetch {
             self.host.engine.prefetch_wal(LogName { server, incarnation });
         }
-        self.host.engine.set_wal_growth(assignments.wal.may_grow);
         self.host.others.store(assignments.others, Ordering::Release);
-        // Before the reconciler gets the tablets, because opening one may flush it.
-        self.host.engine.set_sstable_version(SstableVersion::up_to(assignments.sstable_version));
         if let Some(time) = assignments.assessment.time {
             self.host.engine.set_master_time(time);
         }

@@ -92,7 +92,7 @@ impl DataDir {
         &self.path
     }
 
-    /// The folder's claim on its identity. Releases up to 0.2.0 wrote none.
+    /// The folder's claim on its identity. A stored folder may lack it.
     ///
     /// # Errors
     /// `Corrupt`, `Unavailable`.

@@ -55,6 +55,7 @@ pub async fn connector(args: ConnectorArgs) -> Result<ExitCode> {
         }
         None => None,
     };
+    upgrade::check_masters(&protocol::rpc::net::Tcp::shared(), &args.masters).await?;
     let cluster = tokio::select! {
         () = signals.requested() => return Ok(ExitCode::SUCCESS),
         cluster = Cluster::connect(&args.masters, SystemClock::shared()) => cluster?,

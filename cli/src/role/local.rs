@@ -39,7 +39,7 @@ pub struct Local {
 impl Local {
     /// Starts the roles. Only the gateway listens on the configured address.
     pub async fn start(config: UpConfig) -> Result<Self> {
-        let UpConfig { dir, mut store, mut log, store_is_variable, log_is_variable, master, server, gateway } = config;
+        let UpConfig { dir, store, log, master, server, gateway } = config;
         secure_client_port(&gateway.tls, &gateway.auth, gateway.listen, Authentication::SingleProcess)?;
         let shares = fit::review(Process::Up { runs: gateway.runs }, Sizes::of(Some(&server), Some(&gateway)))?;
         reserve::release_if_full(&dir);
@@ -47,14 +47,6 @@ impl Local {
         check_free(gateway.listen)?;
         let frontends = Frontends::bind_local(&gateway)?;
         let dir = dir.canonicalize().with_context(|| format!("cannot resolve the folder '{}'", dir.display()))?;
-        // The release that created such a folder did not read these variables, so they are meant for other processes.
-        let is_unrecorded = StoreBinding::is_unrecorded(&dir);
-        if is_unrecorded && store_is_variable && store.take().is_some() {
-            tracing::warn!("STELE_STORE is ignored: the folder '{}' has its own object store", dir.display());
-        }
-        if is_unrecorded && log_is_variable && log.take().is_some() {
-            tracing::warn!("STELE_LOG_KIND is ignored: the folder '{}' has its WAL on disk", dir.display());
-        }
         let binding = StoreBinding::choose(&dir, store.as_deref(), log)?;
         let store = binding.url(&dir);
         // A read is then answered where it is asked for: it waits for no thread but its own.
@@ -63,9 +55,7 @@ impl Local {
 
         let config = MasterConfig { listen: LOOPBACK, data_dir: dir.join("master"), store: store.clone(), ..master };
         let master = master::Master::start_in(config, env.clone()).await.map_err(|e| master_error(e, &dir, &store))?;
-        if !is_unrecorded {
-            binding.save(&dir)?;
-        }
+        binding.save(&dir)?;
         master.record_start(RunMarker::is_copied(&dir)).await.context("the master cannot record this start")?;
         let marker = RunMarker::create(&dir)?;
         let masters = vec![master.local_addr().to_string()];

@@ -63,7 +63,7 @@ use common::time::SystemClock;
 use fit::{Process, Sizes};
 use frontends::Frontends;
 use master::Report;
-use protocol::config::{MasterConfig, TabletServerConfig};
+use protocol::config::TabletServerConfig;
 use protocol::rpc::net::Tcp;
 use protocol::runtime::RuntimeEnv;
 use stage_worker::{Supervisor, WorkerSettings};
@@ -170,10 +170,11 @@ async fn run_master(args: MasterArgs) -> Result<ExitCode> {
     security::secure_client_port(&config.tls, &config.auth, config.listen, Authentication::On)?;
     security::warn_if_rpc_is_open(config.listen);
     zone::resolve(&mut config.zone).await;
-    let allowed_hosts = master_api::allowed_hosts(&config.allowed_hosts, args.is_variable("allowed_hosts"))?;
+    config.allowed_hosts.iter().try_for_each(|host| gateway::rest::check_allowed_host(host))?;
     let env = RuntimeEnv::machine(SystemClock::shared());
     reserve::release_if_full(&config.data_dir);
     let starting = async {
+        upgrade::check_masters(&env.net, &config.masters).await.context("the master does not start")?;
         master::check_bootstrapped(&config).await.context("the master does not start")?;
         master::Master::start_in(config.clone(), env.clone()).await.context("the master does not start")
     };
@@ -182,7 +183,7 @@ async fn run_master(args: MasterArgs) -> Result<ExitCode> {
     let own_address = config.advertise.clone().unwrap_or_else(|| running.local_addr().to_string());
     let masters = [own_address].into_iter().chain(config.masters.clone()).collect();
     let _self_metrics = config.self_metrics.then(|| self_metrics::start(masters, running.local_addr()));
-    let audit_flush = master_api::serve(&running, &MasterConfig { allowed_hosts, ..config }, &env)?;
+    let audit_flush = master_api::serve(&running, &config, &env)?;
     announce(running.local_addr());
     tokio::select! {
         () = signals.requested() => {}
@@ -201,6 +202,7 @@ pub async fn tabletserver(args: TabletServerArgs) -> Result<ExitCode> {
     zone::resolve(&mut config.zone).await;
     fit::review(Process::TabletServer, Sizes::of(Some(&config), None))?;
     let worker_settings = WorkerSettings::of(&config, args.is_variable("spill_dir"))?;
+    upgrade::check_masters(&Tcp::shared(), &config.masters).await.context("the tablet server does not start")?;
     let (mut announced, mut supervisor) = (false, None);
     loop {
         reserve::release_if_full(&config.data_dir);
@@ -248,6 +250,7 @@ pub async fn gateway(args: GatewayArgs) -> Result<ExitCode> {
     security::secure_client_port(&config.tls, &config.auth, config.listen, Authentication::On)?;
     let shares = fit::review(Process::Gateway { runs: config.runs }, Sizes::of(None, Some(&config)))?;
     let (delay, env) = (Duration::from_secs(config.shutdown_delay_seconds), RuntimeEnv::machine(SystemClock::shared()));
+    upgrade::check_masters(&env.net, &config.masters).await.context("the gateway does not start")?;
     let frontends = Frontends::bind(&config)?;
     let (pg_port, starting) = (frontends.pg_port, frontends.start(config, &env, shares));
     let Some(running) = unless_shutdown(&mut signals, starting).await? else { return Ok(ExitCode::SUCCESS) };

@@ -49,11 +49,6 @@ impl StoreBinding {
         Ok(chosen)
     }
 
-    /// Whether the folder holds a cluster but no binding, as those of earlier releases do.
-    pub fn is_unrecorded(dir: &Path) -> bool {
-        !dir.join(FILE).exists() && !is_uninitialized_folder(&dir.join(BUCKET).display().to_string())
-    }
-
     /// Whether the store is the default one, inside the data folder.
     pub fn is_in_folder(&self) -> bool {
         self.store.is_none()
@@ -87,7 +82,7 @@ impl StoreBinding {
         match fs::read(&path) {
             Ok(bytes) => serde_json::from_slice(&bytes).map(Some).with_context(|| format!("'{}' does not decode", path.display())),
             Err(e) if e.kind() == ErrorKind::NotFound => {
-                // Earlier releases wrote no such file, and always used the defaults.
+                // A stored folder without the file has the defaults.
                 let default = Self { store: None, log: LogKind::Disk };
                 Ok((!is_uninitialized_folder(&default.url(dir))).then_some(default))
             }

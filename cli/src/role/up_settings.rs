@@ -29,10 +29,6 @@ pub struct UpConfig {
     pub store: Option<String>,
     /// The WAL kind, if one was chosen.
     pub log: Option<LogKind>,
-    /// Whether `store` comes from a variable, which may be meant for another process.
-    pub store_is_variable: bool,
-    /// Whether `log` comes from a variable.
-    pub log_is_variable: bool,
     pub master: MasterConfig,
     pub server: TabletServerConfig,
     pub gateway: GatewayConfig,
@@ -58,12 +54,11 @@ impl UpConfig {
             defaults.insert(name.into(), value.into());
         }
         let server: TabletServerConfig = layers.resolve(&defaults)?;
-        let (store_is_variable, log_is_variable) = (layers.is_variable("store"), layers.is_variable("log"));
-        let store = layers.has("store").then(|| server.store.clone()).filter(|store| !(store_is_variable && store.is_empty()));
+        let store = layers.has("store").then(|| server.store.clone()).filter(|store| !(layers.is_variable("store") && store.is_empty()));
         ensure!(store.as_deref() != Some(""), "'store' is empty: name an object store, or omit it to use a folder in the data folder");
         let (dir, log) = (server.data_dir.clone(), layers.has("log").then_some(server.log));
         let (master, gateway) = (layers.resolve(&defaults)?, layers.resolve(&defaults)?);
-        Ok(Self { dir, store, log, store_is_variable, log_is_variable, master, server, gateway })
+        Ok(Self { dir, store, log, master, server, gateway })
     }
 
     /// The value of each setting, as a settings file would hold it. `store` and `log` are left out unless they were given.

@@ -81,6 +81,7 @@ pub async fn updater(args: UpdaterArgs) -> Result<ExitCode> {
     if let Some(server) = &server {
         println!("listening on {}", server.local_addr());
     }
+    upgrade::check_masters(&protocol::rpc::net::Tcp::shared(), &args.masters).await?;
     let cluster = tokio::select! {
         () = signals.requested() => return Ok(ExitCode::SUCCESS),
         cluster = Cluster::connect_for(&args.table, &args.masters, SystemClock::shared()) => cluster?,

@@ -149,7 +149,7 @@ reasons! {
 }
 
 impl Reason {
-    /// The reason with this name in snake case. `None` for a name that a later release has added.
+    /// The reason with this name in snake case. `None` for an unknown name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::deserialize(IntoDeserializer::<serde::de::value::Error>::into_deserializer(name)).ok()

@@ -119,10 +119,6 @@ impl GcRule {
         }
     }
 
-    pub(super) fn has_micros(&self) -> bool {
-        matches!(self, Self::MaxAgeMicros(_)) || self.operands().iter().any(Self::has_micros)
-    }
-
     fn operands(&self) -> &[Self] {
         match self {
             Self::Union(rules) | Self::Intersection(rules) => rules,

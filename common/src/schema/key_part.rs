@@ -159,12 +159,4 @@ mod tests {
             assert!(e.contains(message), "{key}: {e}");
         }
     }
-
-    #[test]
-    fn features_that_older_servers_lack_are_named() {
-        let feature = |key: &str| create(key).unwrap().spec.newer_feature();
-        assert_eq!(feature(r#"[{"a": "bigint"}]"#), None);
-        assert_eq!(feature(r#"[{"a": "uuid"}]"#).unwrap(), "the type uuid");
-        assert_eq!(feature(r#"["salt(a, 2)", {"a": "int64"}]"#).unwrap(), "a salted key");
-    }
 }

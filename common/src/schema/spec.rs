@@ -4,7 +4,6 @@ mod columns;
 mod constraints;
 mod indexes;
 mod origin;
-mod releases;
 mod retention;
 mod row_id;
 mod sql_type;

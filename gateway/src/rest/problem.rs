@@ -36,7 +36,7 @@ pub struct Problem {
     /// The machine-readable error kind. It determines how a client should react.
     #[schema(value_type = String, example = "invalid_argument")]
     pub kind: ErrorKind,
-    /// The cause, if it is more specific than the kind. For SQL it is PostgreSQL's condition name. Later releases may add reasons.
+    /// The cause, if it is more specific than the kind. For SQL it is PostgreSQL's condition name. The list of reasons can grow.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, example = "division_by_zero")]
     pub reason: Option<Reason>,

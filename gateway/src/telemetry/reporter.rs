@@ -97,7 +97,7 @@ impl Heartbeat {
         self.requests.reported(end, orders.is_ok());
         match orders {
             Ok(orders) => self.carry_out(&orders),
-            // Masters of an earlier release reject every report, and readiness already shows an unreachable leader.
+            // Readiness already shows an unreachable leader.
             Err(e) => tracing::debug!(error = %e, "cannot report to the master leader"),
         }
     }

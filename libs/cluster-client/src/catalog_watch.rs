@@ -25,8 +25,6 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct MasterContact {
     /// When a leader was last heard.
     heard: Option<Instant>,
-    /// The last message came from a master of release 0.1.0.
-    legacy: bool,
     /// Why the last stream ended.
     error: Option<Error>,
     /// Set for good once all configured masters belong to other clusters.
@@ -87,7 +85,7 @@ impl CatalogWatcher {
                 foreign.remove(address);
                 tracing::debug!(%address, %error, "catalog watch ended");
             } else if foreign.insert(address) {
-                tracing::warn!(%error, "a master of another cluster or of a distant release is ignored");
+                tracing::warn!(%error, "a master of another cluster or of an incompatible version is ignored");
             }
             let rejected = self.master.addresses().iter().all(|address| foreign.contains(address.as_str()));
             self.contact.send_modify(|contact| (contact.rejection, contact.error) = (rejected.then(|| error.clone()), Some(error)));
@@ -112,25 +110,18 @@ impl CatalogWatcher {
         let mut received = 0_usize;
         while let Some(message) = self.next_message(address, &mut stream, received).await? {
             received = received.saturating_add(1);
-            let changes: CatalogChanges = message.parse()?;
-            let legacy = changes.cluster.is_none();
-            self.apply(address, changes)?;
-            self.note_contact(legacy);
+            self.apply(address, message.parse()?)?;
+            self.note_contact();
         }
         Ok(())
     }
 
     async fn next_message(&self, address: &str, stream: &mut Streaming<Json>, received: usize) -> Result<Option<Json>> {
-        // Masters of release 0.1.0 name no cluster and send no keepalives: an open stream is their only sign of life.
-        let legacy = self.contact.borrow().legacy;
         loop {
-            if legacy {
-                self.note_contact(legacy);
-            }
-            match timeout(if legacy { KEEPALIVE_TIMEOUT / 2 } else { KEEPALIVE_TIMEOUT }, stream.message()).await {
+            match timeout(KEEPALIVE_TIMEOUT, stream.message()).await {
                 Ok(message) => return Ok(message?),
                 // The message after the first keepalive may be the whole catalog, which takes long to encode if it is large.
-                Err(_) if !legacy && received >= 2 => return Err(silent(address)),
+                Err(_) if received >= 2 => return Err(silent(address)),
                 Err(_) => {}
             }
         }
@@ -156,10 +147,10 @@ impl CatalogWatcher {
         Ok(())
     }
 
-    fn note_contact(&self, legacy: bool) {
+    fn note_contact(&self) {
         // Only a rejection wakes the receivers.
         self.contact.send_if_modified(|contact| {
-            (contact.heard, contact.legacy, contact.error) = (Some(Instant::now()), legacy, None);
+            (contact.heard, contact.error) = (Some(Instant::now()), None);
             false
         });
     }

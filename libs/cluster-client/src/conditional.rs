@@ -60,7 +60,7 @@ fn batches(cluster: &Cluster, table: &Table, rows: &[Conditional], requests: &[R
 }
 
 impl Batch {
-    /// The results by position. A server of release 0.2.0 writes only the first row, and the others then have none.
+    /// The results by position.
     async fn send(self, cluster: &Cluster, table: &Table) -> Vec<(usize, Result<ConditionalResponse>)> {
         let (positions, mut others): (Vec<_>, Vec<_>) = self.rows.into_iter().unzip();
         let first = others.remove(0);

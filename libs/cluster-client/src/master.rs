@@ -113,7 +113,7 @@ impl MasterClient {
 
     /// Sends a command, and retries it for up to `retry_for`.
     async fn send(&self, command: &Command, retry_for: Duration) -> Result<Reply> {
-        let (request, timeout) = (command.to_request()?, attempt_timeout(command));
+        let (request, timeout) = (protocol::rpc::Json::of(command)?, attempt_timeout(command));
         let mut backoff = Backoff::with_timeout(retry_for).with_max_delay(MASTER_MAX_DELAY);
         loop {
             let (at, address) = self.current();

@@ -10,7 +10,7 @@
 //! each successor, under the same id. A successor that inherited the response repeats it for all rows. Any other successor writes
 //! the rows in its own range and rejects the rest. Each row takes its result from the tablet that now owns it.
 //!
-//! Packed rows travel as they are. A server of the previous release ignores them, and then receives the same piece as mutations.
+//! Packed rows travel as they are.
 //! `combined` joins the pieces of one server into one RPC. `load` routes the columnar batches of bulk loads.
 
 mod combined;
@@ -27,7 +27,6 @@ pub use sample_rows::kept_rollups;
 use super::Cluster;
 use super::call::{RETRY_TIMEOUT, Route, is_transient};
 use super::erasure::{Carriers, ErasedRows};
-use bytes::Bytes;
 use common::backoff::Backoff;
 use common::ids::{Seq, TabletId};
 use common::row::packed::PackedRows;
@@ -396,14 +395,7 @@ fn local_writer(cluster: &Cluster, table: &Table, tablet: TabletId, request: &Wr
 
 async fn send_remote(cluster: &Cluster, table: &Table, piece: &Piece) -> Result<WriteResponse> {
     let (mut client, route) = cluster.client(table.id, piece.tablet)?;
-    let mut answer = cluster.answered(route, client.write(piece.request.clone())).await?.into_inner();
-    if answer.results.is_empty() && !piece.request.packed.is_empty() {
-        // The server saw a request without rows. It has written nothing, and has not recorded the request id.
-        let rows = PackedRows::decode(&piece.request.packed)?.mutations().into_iter().map(Into::into).collect();
-        let request = WriteRequest { rows, packed: Bytes::new(), ..piece.request.clone() };
-        answer = cluster.answered(route, client.write(request)).await?.into_inner();
-    }
-    Ok(answer)
+    Ok(cluster.answered(route, client.write(piece.request.clone())).await?.into_inner())
 }
 
 pub(super) fn unknown(error: &Error) -> Error {

@@ -6,8 +6,6 @@
 //! - An unordered scan or a partial aggregate has no such key. Its first batches are buffered, and it restarts if it fails before
 //!   returning any. A later failure is reported ([`is_interrupted_scan`]), so that the whole query can restart.
 
-mod text_filter;
-
 use super::Cluster;
 use super::call::{Client, is_transient};
 use super::consistency::Need;
@@ -30,7 +28,6 @@ use protocol::rpc::tablet::{KeyFilter, ScanRequest, Target};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
-use text_filter::TextFilter;
 
 /// Bytes of a tablet's unordered answer that are held back. As large as the HTTP/2 window of the stream.
 const HOLD_BACK_BYTES: usize = 1 << 20;
@@ -79,8 +76,7 @@ pub(super) fn scan(cluster: Arc<Cluster>, table: Arc<Table>, bounds: &KeyRange, 
     let Some(bounds) = table.key_schema().data_range().intersect(bounds) else { return stream::empty().boxed() };
     let remaining = RemainingRanges::new(std::mem::take(&mut wanted.spec.ranges), &bounds, wanted.spec.reverse);
     let left = if wanted.spec.row_limit == 0 || wanted.grouping.is_some() { u64::MAX } else { wanted.spec.row_limit };
-    let cursor =
-        Cursor { cluster, table, wanted, at, remaining, left, part: None, output: VecDeque::new(), backoff: None, text_filter: None };
+    let cursor = Cursor { cluster, table, wanted, at, remaining, left, part: None, output: VecDeque::new(), backoff: None };
     try_unfold(cursor, |mut cursor| async { Ok(cursor.next().await?.map(|batch| (batch, cursor))) }).boxed()
 }
 
@@ -98,8 +94,6 @@ struct Cursor {
     /// Batches that are final and not yet returned.
     output: VecDeque<RecordBatch>,
     backoff: Option<Backoff>,
-    /// The predicates that a server has rejected, which are no longer in `wanted`.
-    text_filter: Option<TextFilter>,
 }
 
 /// The open request to one tablet.
@@ -164,10 +158,7 @@ impl Cursor {
             self.part = Some(self.open_next().await?);
             return Ok(());
         };
-        if let Some(mut batch) = part.reader.next(&self.cluster).await? {
-            if let Some(filter) = &self.text_filter {
-                batch.rows = filter.apply(batch.rows)?;
-            }
+        if let Some(batch) = part.reader.next(&self.cluster).await? {
             part.accept(batch, &mut self.output);
             return Ok(());
         }
@@ -182,14 +173,6 @@ impl Cursor {
     /// Prepares a retry after `error`, or returns the error that ends the scan.
     async fn recover(&mut self, error: Error) -> Result<()> {
         let part = self.part.take();
-        if part.is_none()
-            && error.kind == ErrorKind::Corrupt
-            && let Some(filter) = TextFilter::take_from(&mut self.wanted)
-        {
-            // A server would apply the hint before the filter.
-            (self.text_filter, self.wanted.top_n) = (Some(filter), None);
-            return Ok(());
-        }
         // A former owner can fail in any way, for example on an SSTable that the new owner has compacted and deleted.
         let moved = part.as_ref().is_some_and(|part| part.reader.route.is_stale(&self.cluster.view()));
         if !moved && !is_transient(&error) {
@@ -218,7 +201,7 @@ impl Cursor {
         let (tablet, range) = self.remaining.next_part(&cluster.view(), table, self.at.as_ref())?;
         let mut at = version::read_at(cluster, table, self.at.as_ref(), &range).await?;
         at.ages = self.wanted.aged_at.map(|time| version::ages(table, (time, time)));
-        let row_limit = if self.left == u64::MAX || self.text_filter.is_some() { 0 } else { self.left };
+        let row_limit = if self.left == u64::MAX { 0 } else { self.left };
         let spec = ReadSpec { ranges: self.remaining.within(&range), row_limit, keep_empty_rows: true, ..self.wanted.spec.clone() };
         let request = ScanRequest {
             spec: Some(spec.into()),

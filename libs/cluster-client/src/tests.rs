@@ -43,13 +43,12 @@ async fn the_tablets_of_a_server_share_an_rpc_and_each_row_is_written_once() {
     for fault in faults.map(Some).into_iter().chain([None]) {
         let setup = setup().await;
         setup.fake.state.lock().faults = Vec::from_iter(fault);
-        setup.fake.state.lock().combined_writes = Some(0);
         let results = setup.cluster.write(&setup.table, ["z", "a", "k", "d"].map(|key| set(key, "1")).into()).await.unwrap();
         assert!(results.iter().all(Result::is_ok), "{fault:?}: {results:?}");
         assert_eq!([0, 2].map(|row| results[row].as_ref().unwrap().seq.0), [3, 2], "{fault:?}");
         let state = setup.fake.state.lock();
         assert_eq!(Vec::from_iter(state.rows.values().map(Vec::as_slice)), [b"1"; 4], "{fault:?}");
-        assert_eq!(state.combined_writes, Some(1), "{fault:?}");
+        assert_eq!(state.combined_writes, 1, "{fault:?}");
         assert!(fault.is_some() || state.writes == 3);
     }
 }
@@ -128,7 +127,7 @@ async fn a_write_whose_tablet_was_split_before_its_answer_came_happens_once() {
 }
 
 #[tokio::test]
-async fn packed_rows_are_written_once_by_a_server_that_takes_only_mutations() {
+async fn packed_rows_are_written_once_through_faults() {
     for fault in [Fault::NotMine, Fault::Lost, Fault::LostAndSplit, Fault::DroppedAndSplit] {
         let setup = setup().await;
         setup.fake.state.lock().faults = vec![fault];
@@ -150,7 +149,6 @@ async fn a_conditional_write_whose_tablet_was_split_before_its_answer_came_is_de
     assert_eq!(answer.seq, Some(1), "its new tablet knows of it");
 }
 
-/// The fake server, like one of release 0.2.0, writes only the first row of a batch.
 #[tokio::test]
 async fn each_row_of_a_conditional_batch_is_decided_once() {
     for faults in [vec![], vec![Fault::Lost], vec![Fault::NotMine]] {

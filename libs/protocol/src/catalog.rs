@@ -76,7 +76,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "CatalogChanges", into = "CatalogChanges")]
 pub struct Catalog {
-    /// The cluster that it describes. Masters of release 0.1.0 do not send it.
+    /// The cluster that it describes.
     pub cluster: Option<ClusterId>,
     /// Grows with every change.
     pub version: u64,

@@ -3,7 +3,7 @@
 //! - `validate` checks one command: its limits, and that it survives encoding and decoding.
 //! - `footprint` bounds the size of the catalog and of the state, by a dry run of the command.
 //!
-//! These checks run on the leader only. The state machine has no size limits, so logs of earlier releases replay unchanged.
+//! These checks run on the leader only. The state machine has no size limits, so a committed entry always replays.
 
 mod footprint;
 mod validate;

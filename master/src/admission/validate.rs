@@ -1,7 +1,7 @@
 //! Checks of a single command.
 
 use crate::json;
-use crate::state::{declared_specs, repair_backup};
+use crate::upgrade::repair_backup;
 use common::limits::MAX_RPC_MESSAGE_BYTES;
 use common::schema::{MAX_GC_RULE_DEPTH, MAX_SPLIT_VALUE_DEPTH};
 use common::{Error, Result};
@@ -27,7 +27,7 @@ const _: () = assert!(2 * MAX_GC_RULE_DEPTH + 16 < MAX_COMMAND_DEPTH && MAX_SPLI
 
 /// Checks the limits of a command, and returns it in a form that encoding and decoding do not change.
 pub(super) fn validate(mut command: Command) -> Result<Command> {
-    declared_specs(&mut command).into_iter().try_for_each(|spec| spec.check_limits())?;
+    command.declared_specs().into_iter().try_for_each(|spec| spec.check_limits())?;
     if matches!(&command, Command::By { author, .. } if json::exceeds(author, MAX_AUTHOR_BYTES)) {
         return Err(Error::invalid(format!("the author and reason of the change exceed {MAX_AUTHOR_BYTES} bytes: shorten them")));
     }

@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 const FORMAT: u32 = 1;
-/// The format of the backups of system tables, and of derived tables other than roll-ups. Release 0.2.0 cannot restore those.
+/// The format of the backups of system tables, and of derived tables other than roll-ups.
 const ANY_TABLE_FORMAT: u32 = 2;
 pub(super) const DOCUMENT: &str = "backup.json";
 
@@ -51,7 +51,7 @@ pub struct Backup {
     /// Of a derived table other than a roll-up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub definition: Option<Box<BackedUpDefinition>>,
-    /// A cluster backup has it in its state. Releases up to 0.3.0 neither write nor read it.
+    /// A cluster backup has it in its state. A stored document may lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protection: Option<Box<Protection>>,
 }

@@ -13,7 +13,7 @@ use object_store::{ObjectStoreExt, PutPayload, WriteMultipart};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use storage::format::{Manifest, SstableVersion, names};
+use storage::format::{Manifest, names};
 use storage::inspect::verified_chunks;
 use storage::procedures::{RenamedEnd, newest_manifest};
 use tokio::time::Instant;
@@ -189,12 +189,11 @@ pub(super) async fn restore_sstables(
 /// Copies SSTables of a backup, each from its old name to a new one. Returns the new name and size for each old name.
 ///
 /// # Errors
-/// `Corrupt`, naming a missing or damaged object; `FailedPrecondition` for a format above `newest`; `Unavailable`: it can be repeated.
+/// `Corrupt`, naming a missing or damaged object; `Unavailable`: it can be repeated.
 pub async fn restore_renamed(
     from: &SharedStore,
     to: &SharedStore,
     copies: Vec<(BackupObject, SstableName, SstableName)>,
-    newest: SstableVersion,
     progress: &Progress,
 ) -> Result<BTreeMap<SstableName, (SstableName, u64)>> {
     progress.expect(copies.len());
@@ -202,13 +201,6 @@ pub async fn restore_renamed(
         let from = &source(from, &object).await?;
         check_size(from, &object).await?;
         let end = RenamedEnd::read(from, &Path::from(object.path.as_str()), object.size, old, new).await?;
-        if end.version > newest {
-            return Err(Error::refused(format!(
-                "object '{}' is an SSTable of version {}, which this cluster does not use yet: finish its upgrade, and restore again",
-                object.path,
-                end.version.number()
-            )));
-        }
         let size = end.size();
         restore(from, &object, Target { store: to, path: names::sstable(&new), size, end: Some(end) }, progress).await?;
         Ok::<_, Error>((old, (new, size)))

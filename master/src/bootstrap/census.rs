@@ -43,7 +43,7 @@ pub(crate) enum PeerState {
     Unreachable,
     /// The master has no cluster.
     Waiting(Claim),
-    /// A process answers. Members that are still starting, and masters of release 0.1.0, name no cluster.
+    /// A process answers. Members that are still starting name no cluster.
     Running(Option<ClusterId>),
 }
 

@@ -23,7 +23,7 @@ pub(super) fn drain_moves(state: &ClusterState, soft_state: &SoftState) -> Vec<P
     for (id, tablet) in state.tablets.iter().filter(|(_, t)| may_move(t)) {
         let Some((server, _)) = tablet.owner else { continue };
         let Some(why) = state.servers.get(&server).and_then(|s| reason(server, s)) else { continue };
-        let drained = movable(state, soft_state, server) && !candidates.contains_key(&server);
+        let drained = movable(state, server) && !candidates.contains_key(&server);
         if let Some((to, candidate)) = candidates.iter_mut().min_by_key(|(id, c)| (c.placement_cost(), **id)).filter(|_| drained) {
             candidate.take(soft_state.load_of(*id, tablet).bytes);
             moves.push((Procedure::Move { tablet: *id, to: Some(*to) }, why));
@@ -36,9 +36,9 @@ fn may_move(tablet: &Tablet) -> bool {
     tablet.open && tablet.procedure.is_none()
 }
 
-/// A server with a WAL on disk keeps its tablets, unless it is drained and all masters can read the entry that moves them.
-fn movable(state: &ClusterState, soft_state: &SoftState, server: ServerId) -> bool {
-    state.servers.get(&server).is_some_and(|s| s.log == LogKind::Object || (s.draining && soft_state.masters_upgraded))
+/// A server with a WAL on disk keeps its tablets, unless it is drained.
+fn movable(state: &ClusterState, server: ServerId) -> bool {
+    state.servers.get(&server).is_some_and(|s| s.log == LogKind::Object || s.draining)
 }
 
 /// One move from the most loaded server to the least loaded one, if it reduces the imbalance.
@@ -59,7 +59,7 @@ pub(super) fn balance_move(state: &ClusterState, soft_state: &SoftState, policy:
     let (from, most) = over_history(f64::min).max_by(by_weight)?;
     let (to, least) = over_history(f64::max).min_by(by_weight)?;
     let gap = most - least;
-    if from == to || gap * candidates.len() as f64 <= MIN_IMBALANCE || !movable(state, soft_state, *from) {
+    if from == to || gap * candidates.len() as f64 <= MIN_IMBALANCE || !movable(state, *from) {
         return None;
     }
     let rested = |t: &Tablet| now.has_waited(t.assigned_at, MOVE_COOLDOWN);

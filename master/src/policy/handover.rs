@@ -6,12 +6,12 @@ use common::ids::{Incarnation, ServerId};
 use protocol::config::LogKind;
 use protocol::rpc::master::Procedure;
 
-/// Whether another server could take this server's tablets. `upgraded`: all masters read the current log format.
+/// Whether another server could take this server's tablets.
 ///
 /// A server that has not yet reported to this leader counts, so that a change of leader does not end a handover.
 #[must_use]
-pub fn can_hand_over(state: &ClusterState, soft_state: &SoftState, server: ServerId, upgraded: bool) -> bool {
-    let movable = state.servers.get(&server).is_some_and(|s| s.log == LogKind::Object || (s.draining && upgraded));
+pub fn can_hand_over(state: &ClusterState, soft_state: &SoftState, server: ServerId) -> bool {
+    let movable = state.servers.get(&server).is_some_and(|s| s.log == LogKind::Object || s.draining);
     movable && state.servers.iter().any(|(id, s)| *id != server && s.live && !s.draining && !soft_state.is_leaving(*id, s.incarnation))
 }
 

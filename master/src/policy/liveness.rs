@@ -47,8 +47,7 @@ fn is_dead(soft_state: &SoftState, id: ServerId, server: &Server, now: Now) -> b
 
 /// Above [`MAX_UNNEEDED_SERVERS`], forgets the oldest unneeded servers down to half of that limit.
 pub(super) fn forgotten(state: &ClusterState, soft_state: &SoftState) -> Option<Change> {
-    let due = soft_state.masters_upgraded && soft_state.rebalance_due;
-    if !due || state.servers.values().filter(|s| !s.live).count() <= MAX_UNNEEDED_SERVERS {
+    if !soft_state.rebalance_due || state.servers.values().filter(|s| !s.live).count() <= MAX_UNNEEDED_SERVERS {
         return None;
     }
     let unneeded = state.unneeded_servers();

@@ -17,7 +17,6 @@ pub(super) fn answered(state: &ClusterState, soft_state: &SoftState) -> Vec<Chan
 fn answered_in(id: ProcedureId, procedure: &MaintenanceProcedure, soft_state: &SoftState) -> Option<Change> {
     let (mut tablets, mut failure, mut is_pending) = (Vec::new(), None, false);
     for (tablet_id, tablet) in soft_state.index.of_table(procedure.table).filter(|(_, t)| procedure.wants(&t.range)) {
-        let Some((server, _)) = tablet.owner else { continue };
         let Some(report) = soft_state.report_on(tablet_id, tablet).filter(|r| r.state == TabletState::Open) else { continue };
         let error = match report.maintained.as_ref().filter(|answer| answer.procedure == id).map(|answer| &answer.error) {
             Some(None) => {
@@ -27,10 +26,6 @@ fn answered_in(id: ProcedureId, procedure: &MaintenanceProcedure, soft_state: &S
             // A move, split or merge may have interrupted the work. The next owner is asked again.
             Some(Some(_)) if tablet.procedure.is_some() => continue,
             Some(Some(error)) => format!("tablet {tablet_id}: {}", error.chars().take(MAX_ERROR_CHARS).collect::<String>()),
-            // Release 0.1.0 reports no `storage`, and would never answer.
-            None if report.storage.is_none() => {
-                format!("tablet {tablet_id} is on server {server}, whose release cannot flush or compact on request: upgrade that server")
-            }
             None => {
                 is_pending = true;
                 continue;

@@ -9,7 +9,6 @@
 //! - `liveness` detects started and dead tablet servers, and forgets old dead ones.
 //! - `suspects` finds the servers whose failover can be prepared during their lease.
 //! - `links` finds the processes that lack a link which their peers have, and `faults` describes them.
-//! - `sstable_version` decides when tablet servers begin to write the newest SSTable format.
 //! - `wal_replicas` offers peers to replicated WALs, and judges their seals.
 //! - `read_replicas` places the read replicas of tablets.
 //! - `handover` tells a departing server whether to wait for its tablets to move.
@@ -39,7 +38,6 @@ pub mod read_replicas;
 mod snapshots;
 mod soft_state;
 mod split_policy;
-mod sstable_version;
 pub mod suspects;
 pub mod wal_replicas;
 
@@ -50,7 +48,6 @@ pub use faults::{LACKS_STORE, assess, server_faults, server_name, wait_reason};
 pub use handover::{can_hand_over, handover_pending};
 pub use index::Index;
 pub use soft_state::{LatestReport, SoftState, StorageTotal};
-pub use sstable_version::{SSTABLE_V5, is_sstable_v5_due, sstable_version};
 
 use crate::entry::Change;
 use crate::state::{ClusterState, outdated_system_tables};

@@ -28,8 +28,6 @@ pub struct SoftState {
     /// Whether sizes and loads are to be looked at now, and when that was last so.
     pub(super) rebalance_due: bool,
     last_rebalance: Duration,
-    /// Whether all masters read the current log format, so that entries of that format may be proposed.
-    pub masters_upgraded: bool,
     /// Whether the leader has just written to the object store, so that it could fence a WAL.
     pub can_fence: bool,
     pub(super) links: Links,

@@ -4,7 +4,6 @@ mod balancer;
 mod departures;
 mod links;
 mod maintenance;
-mod sstable_version;
 
 use super::{Now, SoftState, decide};
 use crate::entry::{Change, Entry, Operation};

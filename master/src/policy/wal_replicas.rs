@@ -4,7 +4,6 @@
 
 use super::SoftState;
 use super::faults::server_name;
-use super::sstable_version::SSTABLE_V5;
 use crate::state::{ClusterState, WalRef};
 use common::ids::ServerId;
 use protocol::links::{Fault, FaultKind};
@@ -42,8 +41,8 @@ pub fn seal_report<'a>(soft_state: &'a SoftState, replica: ServerId, wal: &WalRe
 pub fn orders(state: &ClusterState, soft_state: &SoftState, seals: &Seals, server: ServerId) -> WalOrders {
     let seals = seals.values().filter(|seal| seal.replicas.contains(&server)).map(|seal| seal.order).collect();
     let is_replicated = soft_state.latest_report(server).is_some_and(|seen| seen.report.wal.replicas.is_some());
-    let of_any_wal = WalOrders { seals, may_grow: may_grow(state, soft_state), ..WalOrders::default() };
-    if !is_replicated || !is_enabled(state) {
+    let of_any_wal = WalOrders { seals, may_grow: true, ..WalOrders::default() };
+    if !is_replicated {
         return of_any_wal;
     }
     // A new leader must not dissolve the sets of servers that it has yet to hear.
@@ -52,20 +51,6 @@ pub fn orders(state: &ClusterState, soft_state: &SoftState, seals: &Seals, serve
     let is_regrouping = holders.len() > 1 && holders.iter().any(|holder| replicas_of(holder).len() < REPLICAS.min(holders.len()));
     let peers = holders.iter().map(|r| WalPeer { server: r.server, address: r.address.clone(), zone: r.wal.zone.clone() });
     WalOrders { peers: knows_all.then(|| rank(server, peers.collect())), is_regrouping, ..of_any_wal }
-}
-
-/// Whether all live servers replay a long WAL quickly. Release 0.3.0 makes a request for each tablet and object.
-///
-/// A server that has yet to report is no obstacle. Otherwise, each election would make all tablets flush.
-fn may_grow(state: &ClusterState, soft_state: &SoftState) -> bool {
-    let live = state.servers.iter().filter(|(_, server)| server.live);
-    // The replay cache came in one release with `holds_ages`.
-    live.filter_map(|(id, _)| soft_state.latest_report(*id)).all(|seen| seen.report.holds_ages)
-}
-
-/// Release 0.2.0 cannot take over a replicated WAL. This record keeps its processes out of the cluster.
-fn is_enabled(state: &ClusterState) -> bool {
-    state.records.contains_key(SSTABLE_V5)
 }
 
 /// The reports of the servers with `log: replicated` that stay in the cluster, by id.
@@ -118,7 +103,6 @@ fn unsealed(state: &ClusterState, soft_state: &SoftState, wal: &WalRef, seal: &S
 
 fn degraded(state: &ClusterState, report: &Report) -> Fault {
     let mut problem = match replicas_of(report).len() {
-        _ if !is_enabled(state) => "commits to the object store until the upgrade of the cluster is complete".to_owned(),
         0 | 1 => "has no WAL replicas on other servers, and commits to the object store".to_owned(),
         count => format!("has {count} of {REPLICAS} WAL replicas"),
     };

@@ -6,8 +6,7 @@
 //! 2. The leader moves itself and all voters to the next term, which has no leader. That ends their leader leases.
 //! 3. The leader tells the most up-to-date follower to start an election (Raft's `TimeoutNow`).
 //!
-//! Step 2 grants no vote and changes no log. It is an ordinary append, so masters of release 0.1.0 take part. They do not know
-//! step 3, and elect a leader after one election timeout.
+//! Step 2 grants no vote and changes no log.
 
 use super::connections::Connections;
 use super::links::{Group, LinkReport, PeerLinks};
@@ -18,16 +17,14 @@ use futures::future::join_all;
 use openraft::error::RaftError;
 use openraft::raft::AppendEntriesResponse;
 use openraft::{BasicNode, CommittedLeaderId, LogId, RaftMetrics, Vote};
-use parking_lot::Mutex;
 use protocol::links::Contact;
 use protocol::rpc::net::SharedNet;
 use protocol::rpc::peer_probe::probe_peer;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The newest log format that this release reads. The variants of [`crate::entry::Change`] that need format 2 say so.
+/// The newest log format that this release reads. Format 2 adds audits, flushes and forgotten servers.
 /// Format 3 adds replicated records and erasure. Format 4 adds the commands and table settings of the Bigtable admin API.
 /// Format 5 adds metrics tables. Format 6 adds undo records, grace periods and delta state. Format 7 adds cuts and batches.
 pub(crate) const LOG_FORMAT: u32 = 7;
@@ -50,13 +47,11 @@ type Metrics = RaftMetrics<NodeId, BasicNode>;
 pub(crate) struct PeerControl {
     raft: Raft,
     connections: Connections,
-    /// The log format that each other member last reported. Never held across an await.
-    formats: Mutex<BTreeMap<NodeId, u32>>,
 }
 
 impl PeerControl {
     pub(crate) fn new(raft: Raft, net: SharedNet) -> Self {
-        Self { raft, connections: Connections::new(net), formats: Mutex::default() }
+        Self { raft, connections: Connections::new(net) }
     }
 
     /// Whether another node could lead.
@@ -64,23 +59,14 @@ impl PeerControl {
         !followers(&self.metrics()).is_empty()
     }
 
-    /// Whether every member is known to read this log format.
-    pub(crate) fn all_read(&self, needed: u32) -> bool {
-        let others = other_members(&self.metrics());
-        let formats = self.formats.lock();
-        others.iter().all(|id| formats.get(id).is_some_and(|format| *format >= needed))
-    }
-
-    /// Asks each member for its log format. An unreachable member keeps its last answer.
-    pub(crate) async fn refresh_formats(&self) {
+    /// The address of a member that answers, and cannot read log format `needed`.
+    pub(crate) async fn member_below(&self, needed: u32) -> Option<String> {
         let metrics = self.metrics();
-        let others = other_members(&metrics);
-        let transports = self.transports(&metrics, &others);
+        let transports = self.transports(&metrics, &other_members(&metrics));
         let requests: Vec<_> = transports.iter().map(|transport| timeout(FORMAT_TIMEOUT, transport.log_format())).collect();
         let answers = join_all(requests).await;
-        let mut formats = self.formats.lock();
-        formats.retain(|id, _| others.contains(id));
-        formats.extend(transports.iter().zip(answers).filter_map(|(transport, answer)| Some((transport.id, answer.ok()??))));
+        let is_below = |answer: &Result<Option<u32>, _>| matches!(answer, Ok(Some(format)) if *format < needed);
+        transports.into_iter().zip(answers).find(|(_, answer)| is_below(answer)).map(|(transport, _)| transport.address)
     }
 
     /// The current membership.
@@ -152,10 +138,10 @@ impl PeerControl {
     }
 }
 
-/// Whether node `id` answers at `address`. A port that serves no Raft counts as format 1, like a master of release 0.1.0.
+/// Whether node `id` answers at `address`.
 pub(crate) async fn is_running(net: &SharedNet, id: NodeId, address: &str) -> bool {
     let transport = Transport { id, address: address.to_owned(), connections: Connections::new(net.clone()) };
-    transport.log_format().await.is_some_and(|format| format > 1)
+    transport.log_format().await.is_some()
 }
 
 fn other_members(metrics: &Metrics) -> Vec<NodeId> {

@@ -75,7 +75,7 @@ impl Disk {
         disk.write(Durability::Immediate, |txn| {
             txn.open_table(LOG)?;
             let (mut meta, mut large) = (txn.open_table(META)?, txn.open_table(LARGE)?);
-            // Where earlier releases kept it.
+            // A stored file may have it in the table of small values.
             if let Some(snapshot) = meta.remove(SNAPSHOT)? {
                 large.insert(SNAPSHOT, snapshot.value())?;
             }

@@ -53,7 +53,7 @@ async fn format_5_has_metrics_tables_and_their_expiry() {
 #[tokio::test]
 async fn format_6_has_grace_periods() {
     let state = replay(6).await;
-    assert!(state.records.contains_key(protocol::environment::undo::ENABLED));
+    assert!(state.records.contains_key(crate::state::log_rules::UNDO));
     let has_grace = |name| state.table_named(name).unwrap().grace.is_some();
     assert_eq!((has_grace("raw.kept"), has_grace("raw.ended")), (true, false));
 }

@@ -12,7 +12,7 @@ type NodeId = u64;
 /// Consecutive probes after which a result counts.
 const PROBES_UNTIL_CERTAIN: u32 = 3;
 
-/// A master's answer to a probe. One of release 0.2.0 gives none, and counts as the default.
+/// A master's answer to a probe.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct LinkReport {

@@ -74,14 +74,14 @@ impl Applied {
         envelope::encode(SNAPSHOT, FORMAT, &StoredSnapshot { meta: self.meta(), state: AsJson(&self.state) })
     }
 
-    /// The state in a snapshot's bytes. Specs that are nested too deeply are [repaired](state::repair_state).
+    /// The state in a snapshot's bytes. Specs that are nested too deeply are [repaired](crate::upgrade::repair_state).
     ///
     /// # Errors
     /// `Corrupt`.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         let StoredSnapshot::<String> { meta, state } = envelope::decode(SNAPSHOT, FORMAT, bytes)?;
         let mut state = json::from_deep_str(&state).map_err(|e| Error::corrupt(format!("the masters' state does not decode: {e}")))?;
-        state::repair_state(&mut state);
+        crate::upgrade::repair_state(&mut state);
         Ok(Self { last: meta.last_log_id, membership: meta.last_membership, state })
     }
 }
@@ -143,7 +143,7 @@ fn apply_one(applied: &mut Applied, entry: Entry<TypeConfig>) -> Outcome {
 /// A committed entry is applied again at each start, so a panic would stop every master for good. The entry fails instead. The state
 /// stays intact, because an entry runs on a copy of it.
 fn apply_or_refuse(state: &mut ClusterState, entry: entry::Entry) -> Result<Reply> {
-    let outcome = catch_unwind(AssertUnwindSafe(|| state::apply_repaired(state, entry)));
+    let outcome = catch_unwind(AssertUnwindSafe(|| crate::upgrade::apply_repaired(state, entry)));
     outcome.unwrap_or_else(|_| Err(Error::internal("the master failed to apply the command and changed nothing: see the master's log")))
 }
 

@@ -5,7 +5,7 @@
 //! - Network: `network` implements openraft's interface, `transfer` runs long appends, `transport` sends one RPC and `connections`
 //!   is the connection pool. `responses` records when each peer last responded.
 //! - `keep_alive` sends heartbeats while openraft's own are delayed.
-//! - `control` transfers leadership, and tracks the log format of each member.
+//! - `control` transfers leadership, and asks each member for its log format.
 //! - `links` holds what the masters reach, and judges whether this one can lead.
 //! - `node` starts all of it.
 

@@ -13,8 +13,6 @@ use tonic::{Request, Status};
 
 const MESSAGE: envelope::Magic = *b"STRN";
 const FORMAT: u16 = 2;
-/// The log format of release 0.1.0, which cannot be asked for it.
-const FIRST_LOG_FORMAT: u32 = 1;
 /// Larger messages use the bulk connection.
 const MAX_CONTROL_BYTES: usize = 64 << 10;
 /// The slowest link on which a message still arrives before its deadline.
@@ -98,11 +96,7 @@ impl Transport {
     pub(super) async fn links(&self) -> Option<LinkReport> {
         let message = self.encode(&()).ok()?;
         let mut client = self.connections.client(&self.address, Lane::Control).ok()?;
-        let report = match client.links(message).await {
-            Ok(response) => read::<AsJson<LinkReport>>(response.get_ref()).ok()?.0,
-            Err(status) if status.code() == tonic::Code::Unimplemented => LinkReport::default(),
-            Err(_) => return None,
-        };
+        let report = read::<AsJson<LinkReport>>(client.links(message).await.ok()?.get_ref()).ok()?.0;
         self.connections.record_response(&self.address, Lane::Control);
         Some(report)
     }
@@ -111,11 +105,7 @@ impl Transport {
     pub(super) async fn log_format(&self) -> Option<u32> {
         let message = self.encode(&()).ok()?;
         let mut client = self.connections.client(&self.address, Lane::Control).ok()?;
-        let format = match client.log_format(message).await {
-            Ok(response) => read(response.get_ref()).ok()?,
-            Err(status) if status.code() == tonic::Code::Unimplemented => FIRST_LOG_FORMAT,
-            Err(_) => return None,
-        };
+        let format = read(client.log_format(message).await.ok()?.get_ref()).ok()?;
         self.connections.record_response(&self.address, Lane::Control);
         Some(format)
     }

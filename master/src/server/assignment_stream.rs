@@ -114,7 +114,7 @@ impl AssignmentStream {
             fenced,
             others: false,
             assigning: self.assigning,
-            sstable_version: crate::policy::sstable_version(&applied.state).number(),
+            sstable_version: storage::format::SstableVersion::NEWEST.number(),
             assessment: Default::default(),
         }
     }

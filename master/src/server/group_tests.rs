@@ -40,10 +40,11 @@ async fn submit(address: SocketAddr, command: Command) -> Result<Reply> {
     reply.into_inner().parse()
 }
 
-/// The catalog in the first message of a watch.
+/// The catalog that follows the first keepalive of a watch.
 async fn watch(address: SocketAddr) -> Result<Catalog> {
-    let request = Json::of(&WatchRequest { known: 0, only: None, keepalive: false })?;
+    let request = Json::of(&WatchRequest { known: 0, only: None, keepalive: true })?;
     let mut stream = client(address).await?.watch(request).await?.into_inner();
+    stream.message().await?;
     Ok(Catalog::default().after(stream.message().await?.unwrap().parse()?).unwrap())
 }
 

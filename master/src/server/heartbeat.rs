@@ -1,8 +1,7 @@
 use super::assignment_stream::AssignmentStream;
-use super::features::Feature;
 use super::node::{Node, stopped};
 use crate::entry::Change;
-use crate::policy::{assess, can_hand_over, handover_pending, server_name, sstable_version, suspects, wal_replicas};
+use crate::policy::{assess, can_hand_over, handover_pending, server_name, suspects, wal_replicas};
 use crate::raft::Applied;
 use common::identity::tenure::server_identity;
 use common::{Error, Reason, Result};
@@ -10,7 +9,6 @@ use protocol::rpc::Json;
 use protocol::rpc::master::{Assignments, Report};
 use std::sync::Arc;
 use std::time::Duration;
-use storage::format::SstableVersion;
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 
@@ -56,9 +54,9 @@ async fn exchange(node: &Node, reports: &mut Streaming<Json>, down: &Down) -> Re
 /// The answer to a report, after a confirmation of leadership that began after the report came.
 async fn answer(node: &Node, report: Report, stream: &mut Option<AssignmentStream>) -> Result<Assignments> {
     let (server, incarnation, sequence, has) = (report.server, report.incarnation, report.sequence, report.order_version);
+    crate::upgrade::check_server(&report)?;
     check_store(node, &report).await?;
-    // The ids that a restore skips also count as forgotten, so an older master may still be a member.
-    if node.state().state.has_forgotten(server) && Feature::Maintenance.is_known(node) {
+    if node.state().state.has_forgotten(server) {
         // Its present incarnation is recorded as dead, because its WAL may be fenced. The server then starts a new one.
         node.change(Change::RecallServer { server, incarnation }).await?;
     }
@@ -98,13 +96,13 @@ async fn check_store(node: &Node, report: &Report) -> Result<()> {
 /// The stream's next message, with what a departing server needs to know.
 fn next_message(node: &Node, stream: &mut AssignmentStream, applied: &Applied, term: u64) -> Assignments {
     let mut assignments = stream.assignments(applied, term);
-    let ((server, incarnation), upgraded) = (stream.owner(), Feature::Maintenance.is_known(node));
+    let (server, incarnation) = stream.owner();
     let soft_state = node.soft_state();
     // Read under the lock: this state has all that the leader loop decided before it noticed the departure.
     let newest = node.state();
     assignments.wal = wal_replicas::orders(&newest.state, &soft_state, &node.fencing.seals.borrow(), server);
     assignments.wal.prefetch = suspects::to_prefetch(&newest.state, &soft_state, node.now());
-    assignments.others = can_hand_over(&newest.state, &soft_state, server, upgraded);
+    assignments.others = can_hand_over(&newest.state, &soft_state, server);
     assignments.assessment = assess(&soft_state, server, node.now());
     let is_dead = newest.state.servers.get(&server).is_some_and(|known| known.incarnation == incarnation && !known.live);
     if is_dead || soft_state.revoked_at(server, incarnation).is_some() {
@@ -124,14 +122,6 @@ fn record_report(node: &Node, mut report: Report) -> Result<Option<u64>> {
         return Err(Error::refused(format!(
             "tablet server {} is not registered in this cluster: its data folder belongs to another one",
             report.server
-        )));
-    }
-    let needed = sstable_version(&applied.state);
-    if SstableVersion::up_to(report.sstable_version) < needed {
-        return Err(Error::refused(format!(
-            "tablet server {} runs a release that cannot read this cluster's SSTables of version {}: start it with release 0.3.0 or later",
-            report.server,
-            needed.number()
         )));
     }
     let Some(term) = node.leads_in() else { return Ok(None) };

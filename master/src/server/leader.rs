@@ -4,15 +4,10 @@ pub(super) mod read_replicas;
 pub(super) mod wal_gc;
 
 use super::node::{Node, stopped};
-use super::{fencing, procedures};
-use crate::entry::{Change, Operation};
-use crate::policy::{SSTABLE_V5, decide, is_sstable_v5_due};
-use crate::server::features::Feature;
+use super::{fencing, migrate, procedures};
+use crate::entry::Change;
+use crate::policy::decide;
 use crate::timing::TICK_INTERVAL;
-use common::Result;
-use common::envelope::AsJson;
-use protocol::catalog::RecordWrite;
-use protocol::rpc::master::Command;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -74,46 +69,25 @@ pub(super) async fn hand_over(node: &Node) {
 
 /// Decides and commits changes until none is left, one fails, or [`MAX_ROUNDS`] is reached.
 pub(super) async fn reconcile(node: &Node) {
+    if node.leads_in().is_some()
+        && let Err(e) = migrate::migrate(node).await
+    {
+        tracing::warn!(error = %e, "cannot migrate the cluster's state yet");
+        return;
+    }
     for _ in 0..MAX_ROUNDS {
         let changes = decisions(node);
-        // This comes first, because a cluster counts as new only until the changes have created its system tables.
-        if sstable_v5_is_due(node) {
-            if let Err(e) = enable_sstable_v5(node).await {
-                tracing::warn!(error = %e, "cannot turn on SSTable version 5 yet");
-                return;
-            }
-            continue;
-        }
         if changes.is_empty() || !commit_all(node, changes).await {
             return;
         }
     }
 }
 
-fn sstable_v5_is_due(node: &Node) -> bool {
-    let (applied, now) = (node.state(), node.now());
-    let is_due = is_sstable_v5_due(&applied.state, &node.soft_state(), now);
-    is_due && node.leads_in().is_some() && Feature::SstableV5.is_known(node)
-}
-
-/// A leader that has not applied its whole log may take an upgraded cluster for a new one, so it checks again once it has.
-async fn enable_sstable_v5(node: &Node) -> Result<()> {
-    node.read_index.confirm_leadership().await?;
-    if sstable_v5_is_due(node) {
-        let command = Command::write_records(vec![RecordWrite::put(SSTABLE_V5, &true)?]);
-        node.propose(Operation::Command(AsJson(command))).await?;
-        tracing::info!("tablet servers write SSTable version 5; those of releases before 0.3.0 are refused");
-    }
-    Ok(())
-}
-
 fn decisions(node: &Node) -> Vec<Change> {
     let Some(term) = node.leads_in() else { return Vec::new() };
     let (applied, now) = (node.state(), node.now());
-    let upgraded = Feature::Maintenance.is_known(node);
     let mut soft_state = node.soft_state();
     soft_state.lead(term, &applied.state, now);
-    soft_state.masters_upgraded = upgraded;
     soft_state.can_fence = node.links.store.reach().is_proven();
     crate::policy::tick(&applied.state, &mut soft_state, now);
     let changes = decide(&applied.state, &soft_state, &node.policy, now);

@@ -1,6 +1,7 @@
 //! The master server: gRPC services, the leader loop, startup and shutdown.
 //!
 //! - `master` gives the server its own runtime, and `start` assembles and stops it.
+//! - `migrate` applies the upgrade boundary.
 //! - `node` holds the state that all parts share. It includes `in_flight` (background tasks) and `master_clients` (connections).
 //! - `service` implements `stele.v1.Master` through `submit`, `heartbeat` and `watch`. On a follower, `forward` relays the calls
 //!   to the leader.
@@ -9,7 +10,6 @@
 //! - `admin` lists servers, tablets, procedures and snapshots for operators. `admin::telemetry` runs [`crate::telemetry`].
 //! - `leader` is the loop that commits the decisions of [`crate::policy::decide`]. It transfers leadership at shutdown.
 //!   `leader::wal_gc` deletes the WALs of servers that have stopped, and `leader::ended_tablets` the SSTables whose pins have ended.
-//! - `features` has the gates of a rolling upgrade.
 //! - `fencing` fences the WALs of dead incarnations.
 //! - `procedures` writes the manifests of new tablets and deletes obsolete tablets, with object pins from `pins`.
 //! - `table_procedures` takes snapshots, and clones, backs up and restores tables.
@@ -23,7 +23,6 @@ mod admin;
 mod assignment_stream;
 mod backups;
 mod batcher;
-mod features;
 mod fencing;
 mod forward;
 mod heartbeat;
@@ -33,6 +32,7 @@ mod leader;
 mod master;
 mod master_clients;
 mod members;
+mod migrate;
 mod node;
 mod peers;
 mod pins;

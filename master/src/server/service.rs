@@ -7,7 +7,7 @@ use super::{admin, forward, heartbeat, watch};
 use common::grpc_status::not_executed;
 use futures::stream::BoxStream;
 use protocol::rpc::Json;
-use protocol::rpc::master::{Command, WatchRequest};
+use protocol::rpc::master::WatchRequest;
 use protocol::rpc::master_service::master_server::Master as Rpc;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -36,7 +36,7 @@ impl Rpc for Service {
             drop(admitted);
             return forward::submit(leader, request.into_inner()).await.map(Response::new);
         }
-        let command = Command::from_request(&request.into_inner())?;
+        let command = crate::upgrade::decode_command(&request.into_inner())?;
         let reply = operator::execute(&self.node, command).await?;
         Ok(Response::new(admin::telemetry::encode(&self.node, reply).await?))
     }

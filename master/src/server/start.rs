@@ -1,10 +1,9 @@
-use super::features::Feature;
 use super::master_clients::MasterClients;
 use super::node::{Node, stopped};
 use super::peers::PeerService;
 use super::readiness::MasterReadiness;
 use super::service::Service;
-use super::{admin, backups, join, leader, members};
+use super::{admin, backups, join, leader, members, migrate};
 use crate::identity::{self, Membership};
 use crate::raft::{self, Disk, Started};
 use crate::succession::{self, Holder};
@@ -39,7 +38,7 @@ pub struct Running {
     pub(super) node: Arc<Node>,
     pub(super) http: HttpApiSlot,
     disk: Disk,
-    /// Receives an error once a restored group or a copy of this node has replaced it.
+    /// Receives an error once a restored group or a copy of this node has replaced it, or another member is too old.
     fenced: watch::Receiver<Option<Error>>,
     stop: watch::Sender<bool>,
     tasks: Vec<JoinHandle<()>>,
@@ -99,14 +98,15 @@ impl Running {
         if alone {
             leader::reconcile(&node).await;
         }
-        let (http, writer) = (HttpApiSlot::default(), node.clone());
+        let http = HttpApiSlot::default();
         let mut tasks = vec![
             tokio::spawn(leader::run(node.clone())),
             tokio::spawn(backups::run(node.clone())),
             tokio::spawn(leader::wal_gc::run(node.clone())),
             tokio::spawn(leader::read_replicas::run(node.clone())),
             tokio::spawn(leader::ended_tablets::run(node.clone())),
-            tokio::spawn(checkpoint_task.run(stopping, move || Feature::IncrementalCheckpoints.is_known(&writer))),
+            tokio::spawn(checkpoint_task.run(stopping)),
+            tokio::spawn(migrate::refuse_old_members(node.clone(), fence.clone())),
             tokio::spawn(serve(node.clone(), listening, net, http.clone())),
             tokio::spawn(join::group(node.clone(), address, config.masters)),
             tokio::spawn(members::fitness::run(node.clone(), has_remote_store)),

@@ -1,8 +1,6 @@
 mod alerts;
-mod delta_state;
 mod opening;
 
-use super::features::Feature;
 use super::node::Node;
 use super::{admin, backups, members};
 use crate::entry::{Change, Operation};
@@ -105,7 +103,7 @@ async fn seen(node: &Arc<Node>, look: fn(&Node) -> Reply) -> Result<Reply> {
 
 /// Commits a command. One that creates, alters or drops a table, or gives a number that lives elsewhere, is answered only
 /// once the object store has a copy of it.
-async fn commit(node: &Node, mut command: Command) -> Result<Reply> {
+async fn commit(node: &Node, command: Command) -> Result<Reply> {
     if let Command::BackupTable { location, .. } = command.plain() {
         check_backup(node, location).await?;
     }
@@ -137,8 +135,6 @@ async fn commit(node: &Node, mut command: Command) -> Result<Reply> {
             | Command::Backups { .. }
             | Command::RegisterServer
     );
-    alerts::gate_source(node, &mut command).await;
-    delta_state::gate(node, &mut command).await;
     let raises = matches!(command.plain(), Command::Raise { .. });
     let gate = if alters || raises { Some(node.alert_gate.lock().await) } else { None };
     let (command, permit) = node.admission.admit(command, &node.applied, node.clock.now()).await?;
@@ -146,9 +142,7 @@ async fn commit(node: &Node, mut command: Command) -> Result<Reply> {
         alerts::settle_dropped(node, &command).await?;
     }
     let before = node.state();
-    // Release 0.3.0 cannot read a batch. A rollback to it stays possible until an upgraded runner has made a cut.
-    let may_share = Feature::Batches.is_known(node) && !before.state.cuts.is_empty();
-    let (index, reply) = node.batcher.propose(command, may_share).await?;
+    let (index, reply) = node.batcher.propose(command).await?;
     drop((permit, gate));
     node.wake.notify_one();
     if alters || writes_records {

@@ -8,7 +8,6 @@ use super::pins::NodePins;
 use crate::backup::cluster::{Repository, SelectedTable};
 use crate::backup::{self, Backup, BackupObject, Captured, Progress, SstableCopy};
 use crate::entry::Change;
-use crate::policy::sstable_version;
 use crate::state::{ClusterState, PlannedTablet, Protection, TableOperation, TableProcedure, TableSnapshot, TableStep, object_name};
 use common::ids::{Epoch, ProcedureId, TableId, TabletId};
 use common::objects::SstableName;
@@ -246,8 +245,7 @@ impl Attempt<'_> {
                 objects.get(&old).ok_or_else(|| Error::corrupt(format!("the backup lacks SSTable {old:?}, which a manifest names")))?;
             copies.push((BackupObject::clone(object), old, new));
         }
-        let newest = sstable_version(&self.node.state().state);
-        let brought = backup::restore_renamed(&backup_store, &self.node.store, copies, newest, &self.progress()).await;
+        let brought = backup::restore_renamed(&backup_store, &self.node.store, copies, &self.progress()).await;
         let brought = brought.map_err(|e| e.context(format!("backup at '{location}'")))?;
         for (part, manifest) in &manifests {
             self.check_active()?;

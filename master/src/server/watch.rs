@@ -60,7 +60,7 @@ async fn follow(node: &Node, request: &WatchRequest, down: &mpsc::Sender<Result<
     // The catalog follows from the state, so one of this version is this one, whoever has sent it.
     let mut sent = Some(node.state()).filter(|now| now.state.version == known);
     let mut workers = SentStageWorkers::default();
-    keep_alive(node, request, known, workers.update(node), down).await?;
+    keep_alive(node, known, workers.update(node), down).await?;
     loop {
         let newer = tokio::select! {
             () = stopped(&mut stop) => return Err(over()),
@@ -69,7 +69,7 @@ async fn follow(node: &Node, request: &WatchRequest, down: &mpsc::Sender<Result<
         };
         let Some(newer) = newer else {
             node.read_index.confirm_leadership().await?;
-            keep_alive(node, request, known, workers.update(node), down).await?;
+            keep_alive(node, known, workers.update(node), down).await?;
             continue;
         };
         known = newer.state.version;
@@ -78,8 +78,7 @@ async fn follow(node: &Node, request: &WatchRequest, down: &mpsc::Sender<Result<
             state::catalog_changes(before.as_deref(), &shown(&newer.state, request))
         };
         let indexed = if changes.tablets.is_empty() { 0 } else { newer.state.tablets.len() };
-        // Watchers of release 0.1.0 ask for no keepalives, and use no stage workers.
-        let stage_workers = workers.update(node).filter(|_| request.keepalive);
+        let stage_workers = workers.update(node);
         send(node, CatalogChanges { stage_workers, ..changes }, down).await?;
         let burst = MIN_SEND_INTERVAL + SEND_INTERVAL_PER_TABLET * u32::try_from(indexed).unwrap_or(u32::MAX);
         sent = Some(newer);
@@ -87,17 +86,13 @@ async fn follow(node: &Node, request: &WatchRequest, down: &mpsc::Sender<Result<
     }
 }
 
-/// Sends a change without a new version, if the caller has asked for keepalives.
+/// Sends a change without a new version.
 async fn keep_alive(
     node: &Node,
-    request: &WatchRequest,
     known: u64,
     stage_workers: Option<Vec<StageWorker>>,
     down: &mpsc::Sender<Result<Json, Status>>,
 ) -> Result<()> {
-    if !request.keepalive {
-        return Ok(());
-    }
     send(node, CatalogChanges { base: Some(known), version: known, stage_workers, ..CatalogChanges::default() }, down).await
 }
 

@@ -44,7 +44,7 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Result<Reply> {
             subjects::follow_command(state, &mut next, entry.at)?;
             expired_inputs::follow_command(state, &mut next, entry.at);
             change_log::note(state, &mut next, command.0.without_author(), author, audited, entry.at);
-            // Release 0.1.0 does not do this, and never applies an audited entry. It follows the audit record, which omits repeats.
+            // Entries of log format 1 are not audited, and must not do this. It follows the audit record, which omits repeats.
             if audited {
                 commands::supersede_planned_runs(state, &mut next, command.0.plain());
             }

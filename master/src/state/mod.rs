@@ -16,14 +16,14 @@
 //! - `upstream_closure` restricts the state to the dependencies of one derived table.
 //! - `restored` brings a checkpoint up to date after a restore.
 //! - `lost_wal` gives up the WAL on a lost volume.
-//! - `legacy` repairs specs that are nested too deeply.
+//! - `log_rules` says which rules hold for an entry of an old log.
 //! - [`invariants`] checks the properties of every valid state.
 
 mod backups;
 mod derived;
 mod dispatch;
 pub mod invariants;
-mod legacy;
+pub(crate) mod log_rules;
 mod lost_wal;
 mod model;
 mod records;
@@ -41,7 +41,6 @@ mod tests;
 pub use backups::{Ledger, Protection, RestoreNotes, RestoredState, TableRestore, TableVersion, Versions, due_backup_operation};
 pub use derived::retirement::overdue as overdue_retired;
 pub use dispatch::apply;
-pub use legacy::{apply_repaired, declared_specs, repair_backup, repair_state};
 pub use model::backup_records::BackupHolds;
 pub use model::by_table::ByTable;
 pub use model::records::{AbortedRun, Claim, Definition, DerivedState, Fence, Server, Tablet, WalRef};

@@ -13,8 +13,6 @@ pub struct Progress {
     pub(crate) is_unrepeatable: bool,
     /// Whether a commit may have succeeded, although it has not returned.
     pub is_in_doubt: bool,
-    /// Whether rows were written one by one, because a server runs an earlier release.
-    pub has_met_old_server: bool,
     /// The DDL statements that were applied.
     pub definitions: usize,
     /// The DDL statements whose outcome is unknown.

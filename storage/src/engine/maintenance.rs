@@ -124,8 +124,7 @@ fn release_old_wal_segments(shared: &Shared, tablets: &Tablets) {
     let config = &shared.config;
     let has_long_wal = |t: &Arc<Inner>| t.is_metrics() && t.active_bytes() >= LONG_WAL_MEMTABLE_BYTES;
     let (long, short): (Vec<_>, Vec<_>) = open_tablets(tablets).into_iter().partition(has_long_wal);
-    let segments = if shared.wal_may_grow.load(Ordering::Relaxed) { config.segment_budget(short.len()) } else { config.log_segments };
-    release_above(shared, &short, config.log_bytes, segments);
+    release_above(shared, &short, config.log_bytes, config.segment_budget(short.len()));
     if !long.is_empty() {
         let bytes = (config.series_memtable_bytes as u64).saturating_mul(LONG_WAL_BYTES_FACTOR).max(config.log_bytes);
         release_above(shared, &long, bytes, config.max_segment_budget());

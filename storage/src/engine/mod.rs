@@ -123,7 +123,6 @@ impl Engine {
             load_pool: Pool::for_loads(config.threads, config.threads.all_but_one(2))?,
             wake: Notify::new(),
             master_time: AtomicI64::new(i64::MAX),
-            wal_may_grow: AtomicBool::new(true),
             compactions: Semaphore::new(config.compaction.concurrent.max(1)),
             rate_limiter: RateLimiter::new(config.compaction.bytes_per_second, config.compaction.burst_bytes),
             scrub_limiter: RateLimiter::new(config.scrub.bytes_per_second, SCRUB_BURST_BYTES),
@@ -269,16 +268,6 @@ impl Engine {
     #[must_use]
     pub fn procedures(&self) -> Procedures {
         Procedures::new(self.shared.config.store.clone(), self.shared.config.pins.clone())
-    }
-
-    /// Sets the format of the SSTables that are written from now on.
-    pub fn set_sstable_version(&self, version: crate::format::SstableVersion) {
-        self.shared.config.sstable_version.set(version);
-    }
-
-    /// Sets whether the WAL may exceed [`EngineConfig::log_segments`] on a server with many tablets. At first it may.
-    pub fn set_wal_growth(&self, is_allowed: bool) {
-        self.shared.wal_may_grow.store(is_allowed, Ordering::Relaxed);
     }
 
     /// Takes the master's time, as the last message from it said. Removal by age goes by the lower of it and the own time.

@@ -133,7 +133,7 @@ impl WalRecovery {
             self.shared.log.offload().await?;
             return Ok(Arc::new(self.shared.log.reader(0)));
         }
-        // A tablet that an earlier release has closed with staged rows left them in the log of a server that goes on.
+        // A stored manifest of a closed tablet may leave its staged rows in the log of a server that goes on.
         if fence.is_none() && self.folder(log).is_none() {
             let reader = self.as_it_is(log).await?;
             let mut records = reader.records(part);

@@ -9,7 +9,7 @@
 //! - `rows`: the encoded write batch of a WAL record.
 //! - `scrub_record`: the result of a tablet's last scrub.
 //! - `slice`: the time slices that partition SSTables.
-//! - `sstable_version`: the SSTable format that an engine writes.
+//! - `sstable_version`: the versions of the SSTable format.
 
 mod cap;
 mod history;
@@ -32,4 +32,4 @@ pub use rows::{CellRef, RowLocation, RowRef, Rows, RowsBuilder};
 pub(crate) use rows::{Columns, RowBuffer, Shapes};
 pub(crate) use scrub_record::ScrubRecord;
 pub use slice::{Slice, SliceKey};
-pub use sstable_version::{SstableVersion, WriteVersion};
+pub use sstable_version::SstableVersion;

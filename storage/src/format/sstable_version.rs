@@ -1,19 +1,16 @@
-//! SSTable format versions, and the setting that selects the one to write.
+//! SSTable format versions.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
-
-/// An SSTable format that this release writes.
+/// An SSTable format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SstableVersion {
-    /// Read by every release.
+    /// Also stands for version 3.
     V4 = 4,
-    /// Read from release 0.3.0 on. It is smaller, and single rows are decoded without the rest of their block.
+    /// It is smaller, and single rows are decoded without the rest of their block.
     V5 = 5,
 }
 
 impl SstableVersion {
-    /// The newest that this release reads.
+    /// The format that tablet servers write.
     pub const NEWEST: Self = Self::V5;
 
     /// Its number in the footer.
@@ -26,28 +23,5 @@ impl SstableVersion {
     #[must_use]
     pub const fn up_to(number: u16) -> Self {
         if number >= Self::V5.number() { Self::V5 } else { Self::V4 }
-    }
-}
-
-/// The version of new SSTables. Clones share it, so it can change while an engine runs.
-#[derive(Clone, Debug)]
-pub struct WriteVersion(Arc<AtomicU16>);
-
-impl WriteVersion {
-    /// Begins with `version`.
-    #[must_use]
-    pub fn new(version: SstableVersion) -> Self {
-        Self(Arc::new(AtomicU16::new(version.number())))
-    }
-
-    /// The current version.
-    #[must_use]
-    pub fn get(&self) -> SstableVersion {
-        SstableVersion::up_to(self.0.load(Ordering::Relaxed))
-    }
-
-    /// Applies to the flushes, compactions and ingests that begin afterwards.
-    pub fn set(&self, version: SstableVersion) {
-        self.0.store(version.number(), Ordering::Relaxed);
     }
 }

@@ -86,7 +86,7 @@ impl Layout {
     pub(crate) fn new(config: &EngineConfig, table: &Table) -> Self {
         let kinds = table.columns.iter().map(|c| ((c.family, c.stored()), Kind::of(c.ty))).collect();
         Self {
-            version: config.sstable_version.get(),
+            version: config.sstable_version,
             block_bytes: config.block_bytes,
             block_rows: config.block_rows.clamp(1, MAX_BLOCK_ROWS),
             wide_block_bytes: config.wide_block_bytes,

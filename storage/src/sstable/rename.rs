@@ -2,7 +2,7 @@
 
 use super::footer::{FOOTER_BYTES, Footer};
 use super::properties::{META_FORMAT, PROPERTIES_MAGIC, Properties};
-use crate::format::{SstableName, SstableVersion};
+use crate::format::SstableName;
 use bytes::Bytes;
 use common::envelope;
 use common::store::{SharedStore, failed};
@@ -17,8 +17,6 @@ pub struct RenamedEnd {
     pub keep: u64,
     /// What follows them.
     pub end: Bytes,
-    /// The format of the original and of the copy.
-    pub version: SstableVersion,
 }
 
 impl RenamedEnd {
@@ -41,7 +39,7 @@ impl RenamedEnd {
         let mut end = envelope::encode(PROPERTIES_MAGIC, META_FORMAT, &Properties { name: to, ..found })?;
         footer.properties.length = u32::try_from(end.len()).map_err(|_| Error::internal("properties of more than 4 GiB"))?;
         end.extend(footer.encode());
-        Ok(Self { keep, end: end.into(), version: footer.version })
+        Ok(Self { keep, end: end.into() })
     }
 
     /// Bytes of the copy.

@@ -1,6 +1,6 @@
 //! Saved request ids: a copy, in the object store, of the deduplication entries of a closed tablet whose WAL is on disk.
 //!
-//! The next owner may be another server, which cannot read that disk. The object holds one WAL record. Release 0.1.0 ignores it.
+//! The next owner may be another server, which cannot read that disk. The object holds one WAL record.
 
 use super::index::Part;
 use crate::format::{LogRecord, names};

@@ -54,19 +54,16 @@ fn a_folder_keeps_the_store_and_the_wal_kind_of_its_first_start() {
 }
 
 #[test]
-fn a_folder_of_an_earlier_release_starts_despite_the_variables_of_other_roles() {
+fn a_folder_without_a_binding_is_bound_to_its_own_store() {
     cpu::normal();
     let dir = tempfile::tempdir().unwrap();
     let (dir, store) = (dir.path(), dir.path().join("elsewhere"));
     start(&mut up(dir), dir).0.end();
     std::fs::remove_file(dir.join("data/store.json")).unwrap();
 
-    let mut command = up(dir);
-    command.env("STELE_STORE", &store).env("STELE_LOG_KIND", "object").env("STELE_CONFIG", dir.join("gateway.yaml"));
-    start(&mut command, dir).0.end();
-    let log = std::fs::read_to_string(dir.join("up.log")).unwrap();
-    assert!(log.contains("STELE_STORE is ignored") && log.contains("STELE_LOG_KIND is ignored"), "{log}");
-    assert!(!store.exists() && !dir.join("data/store.json").exists());
+    Finished::of(up(dir).env("STELE_STORE", &store)).fails_with(&["was first used with the object store"]);
+    start(up(dir).env("STELE_CONFIG", dir.join("gateway.yaml")), dir).0.end();
+    assert!(!store.exists() && dir.join("data/store.json").exists());
 }
 
 #[test]

@@ -179,7 +179,7 @@ fn a_master_refers_data_routes_to_gateways() {
 fn a_master_rejects_cross_origin_writes_and_unknown_hosts() {
     let dir = tempfile::tempdir().unwrap();
     let master = lone_master(dir.path(), |command| {
-        command.env("STELE_ALLOWED_HOSTS", "proxy.example,https://invalid.example");
+        command.env("STELE_ALLOWED_HOSTS", "proxy.example");
     });
     let browser = Browser::new(&master.address);
     let write = "PUT /v1/admin/tables/no.such/protection";

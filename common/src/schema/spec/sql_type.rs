@@ -210,7 +210,7 @@ impl TableSpec {
     }
 }
 
-/// Serializes a flattened field `spec` with `sql_types` beside it. Release 0.3.0 ignores an unknown key there, and refuses one in a spec.
+/// Serializes a flattened field `spec` with `sql_types` beside it. That is the stored form.
 pub mod types_beside {
     use super::{SqlType, TableSpec};
     use serde::{Deserialize, Deserializer, Serialize, Serializer};

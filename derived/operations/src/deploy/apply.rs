@@ -187,9 +187,7 @@ pub async fn apply(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOption
     found.warnings.extend(planned.freshness.apply(cluster).await?);
     planned.declarations.apply(cluster).await?;
     for change in &plan.change {
-        if change.spec.uses_ddl_settings() {
-            found.warnings.extend(column_changes::wait_for_tablets(cluster, &change.spec.name).await.err().map(|e| e.message));
-        }
+        found.warnings.extend(column_changes::wait_for_tablets(cluster, &change.spec.name).await.err().map(|e| e.message));
     }
     for alteration in &alterations {
         alteration.finish(cluster).await.map_err(|e| e.context("the other changes are applied"))?;

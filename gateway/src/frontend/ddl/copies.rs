@@ -59,7 +59,6 @@ pub(super) async fn create_table_as(session: &mut Session<'_>, object: QueryObje
         Err(e) if spare != exact && e.has_reason(Reason::DataException) => Box::pin(stage_result(session, &object, exact)).await?,
         staged => staged?,
     };
-    session.note_lost_types(&staged.table.name, !spare.sql_types.is_empty());
     let resolve = |scope: &mut Scope| {
         scope.changes.tables.rename = scope.free_name(&object.name, object.if_not_exists)?.map(|_| (staged.table.id, name.clone()));
         Ok(())

@@ -88,7 +88,7 @@ pub(super) fn alter_table(spec: &mut TableSpec, actions: &[Action]) -> Result<Ve
     spec.check().map(|()| notices).map_err(|e| e.with_reason(Reason::InvalidTableDefinition))
 }
 
-/// Release 0.3.0 has told keys apart by their padding, so only a strict table gets a `char(n)` key. Returns a notice for each wider type.
+/// Stored keys may differ by their padding alone, so only a strict table gets a `char(n)` key. Returns a notice for each wider type.
 fn widen_key_types(spec: &mut TableSpec, before: &TableSpec, actions: &[Action]) -> Vec<String> {
     let mut notices = Vec::new();
     for name in spec.key.iter().map(|part| &part.name) {

@@ -71,21 +71,10 @@ impl Session<'_> {
             let now = self.app.cluster.clock().now();
             self.outcome.notices.extend(totals::drop_notices(&scope.catalog, &scope.changes.tables, &scope.caller, now));
         }
-        for spec in scope.changes.tables.create.iter().chain(&scope.changes.tables.change) {
-            self.note_lost_types(&spec.name, !spec.sql_types.is_empty());
-        }
         for spec in &scope.changes.tables.change {
             wait_for_tablets(&self.app.cluster, &spec.name).await?;
         }
         Ok((scope, committed.definitions))
-    }
-
-    /// Masters remove SQL types while a server could not keep them.
-    pub fn note_lost_types(&mut self, table: &str, has_types: bool) {
-        if has_types && self.app.cluster.catalog().table(table).is_some_and(|table| table.spec.sql_types.is_empty()) {
-            let remedy = "ALTER their TYPE once all masters and servers are upgraded";
-            self.outcome.notices.push(format!("the columns have their stored types, such as bigint for integer: {remedy}"));
-        }
     }
 
     /// The time zone of the session, unless it is UTC.

@@ -1,4 +1,4 @@
-//! The writes of a transaction, with backpressure. Metrics tables, and servers of earlier releases, take them one by one.
+//! The writes of a transaction, with backpressure. Metrics tables take them one by one.
 
 use crate::admission::write_each;
 use crate::app::App;
@@ -28,7 +28,7 @@ pub(super) async fn write(app: &App, writes: Writes<'_>, progress: &mut Progress
     // A plain write of one row is atomic too, and costs less.
     let is_plain = |rows: &[RowWrite]| commits && coordinator.is_none() && matches!(rows, [RowWrite { condition: Condition::Always, .. }]);
     let is_plain = matches!(&tables[..], [only] if !only.truncates && only.table.spec.table_constraints.is_empty() && is_plain(&only.rows));
-    let (mut by_row, together): (Vec<_>, Vec<_>) = tables.into_iter().partition(|writes| is_plain || writes.table.is_metrics());
+    let (by_row, together): (Vec<_>, Vec<_>) = tables.into_iter().partition(|writes| is_plain || writes.table.is_metrics());
     if !together.is_empty() || !staged.is_empty() {
         let (deadline, rows) = (Instant::now() + RETRY_TIME, together.iter().map(|writes| writes.rows.len()).sum::<usize>());
         let bytes: usize = together.iter().flat_map(|writes| &writes.rows).map(RowWrite::weight).sum();
@@ -40,10 +40,6 @@ pub(super) async fn write(app: &App, writes: Writes<'_>, progress: &mut Progress
         match if commits { coordinator.commit(together, &mut progress.is_in_doubt).await? } else { coordinator.stage(together).await? } {
             Written::Done => progress.rows += if commits { rows } else { 0 },
             Written::Conflict(table, key) => return Ok(Some((table, key))),
-            Written::Unsupported(tables) => {
-                progress.has_met_old_server = true;
-                by_row.extend(tables);
-            }
         }
     }
     if !by_row.is_empty() {

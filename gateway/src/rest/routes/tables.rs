@@ -198,9 +198,7 @@ pub async fn change(
         return Err(Error::internal("unexpected reply from the master to a table change").into());
     };
     deploy_rollup(&app, table.id).await;
-    if table.spec.uses_ddl_settings() {
-        warnings.extend(column_changes::wait_for_tablets(&app.cluster, &name).await.err().map(|e| e.message));
-    }
+    warnings.extend(column_changes::wait_for_tablets(&app.cluster, &name).await.err().map(|e| e.message));
     warnings.extend(operations::erasure::wait_for_ledger(&app.cluster, since).await);
     if let Some(alteration) = alteration {
         alteration.finish(&app.cluster).await?;

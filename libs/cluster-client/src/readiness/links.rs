@@ -68,11 +68,8 @@ impl Cluster {
     async fn probe(&self, server: &Server, is_suspect: bool) -> Probed {
         let began = Instant::now();
         let call = async {
-            match self.channels.tablets(&server.address, false).ok()?.probe(Json::of(&()).ok()?).await {
-                Ok(answer) => answer.into_inner().parse::<LeaseStatus>().ok().map(Some),
-                // Up to release 0.2.0, servers lack the method.
-                Err(status) => (status.code() == tonic::Code::Unimplemented).then_some(None),
-            }
+            let answer = self.channels.tablets(&server.address, false).ok()?.probe(Json::of(&()).ok()?).await.ok()?;
+            answer.into_inner().parse::<LeaseStatus>().ok()
         };
         let (contact, answer) = probe_peer(self.channels.net(), &server.address, is_suspect, call).await;
         if answer.is_none() && !is_suspect && began.elapsed() < PROMPT_FAILURE {
@@ -80,11 +77,11 @@ impl Cluster {
             let handshake = probe_peer(self.channels.net(), &server.address, true, std::future::ready(None::<()>));
             return (server.id, timeout(PROMPT_FAILURE, handshake).await.map_or(contact, |(contact, _)| contact), None);
         }
-        if answer.flatten().is_some_and(|lease| lease.server != server.id) {
+        if answer.is_some_and(|lease| lease.server != server.id) {
             return (server.id, Contact::Refused, None);
         }
-        let is_idle = answer.is_some_and(|lease| !lease.is_some_and(|lease| lease.serving));
-        (server.id, if is_idle { Contact::Slow } else { contact }, answer.flatten())
+        let is_idle = answer.is_some_and(|lease| !lease.serving);
+        (server.id, if is_idle { Contact::Slow } else { contact }, answer)
     }
 
     fn limit_catalog_age(&self, leases: &[LeaseStatus]) {

@@ -12,7 +12,6 @@ use futures::{StreamExt, stream};
 use prost::Message;
 use protocol::rpc::tablet::{WriteResponse, WriteTabletsRequest};
 use std::collections::BTreeMap;
-use tonic::Code;
 
 /// The maximum number of groups that are sent concurrently, and of a group's tablets that are retried concurrently.
 const MAX_CONCURRENT_CALLS: usize = 4096;
@@ -73,18 +72,9 @@ impl Group {
         let [first, _, ..] = &self.tablets[..] else { return Vec::new() };
         let Ok((mut client, route)) = cluster.client(table.id, first[0].tablet) else { return Vec::new() };
         let request = WriteTabletsRequest { writes: self.tablets.iter().map(|pieces| pieces[0].request.clone()).collect() };
-        let call = async move {
-            match client.write_tablets(request).await {
-                Ok(response) => Ok(Some(response.into_inner().outcomes)),
-                // The server is of a release without this RPC.
-                Err(status) if status.code() == Code::Unimplemented => Ok(None),
-                Err(status) => Err(status),
-            }
-        };
-        let outcomes = match cluster.answered(route.to_its_server(), call).await {
-            Ok(None) => return Vec::new(),
-            Ok(Some(outcomes)) if outcomes.len() == self.tablets.len() => outcomes,
-            Ok(Some(_)) => return vec![Err(Error::unavailable("a combined write lacks a tablet's outcome")); self.tablets.len()],
+        let outcomes = match cluster.answered(route.to_its_server(), client.write_tablets(request)).await {
+            Ok(response) if response.get_ref().outcomes.len() == self.tablets.len() => response.into_inner().outcomes,
+            Ok(_) => return vec![Err(Error::unavailable("a combined write lacks a tablet's outcome")); self.tablets.len()],
             Err(error) => return vec![Err(error); self.tablets.len()],
         };
         let outcomes = outcomes.iter().zip(&self.tablets);

@@ -3,8 +3,7 @@
 //! A tablet stores all rows of a request or none. A request id always stands for the same rows, also after a split or merge: the tablet
 //! that now owns the first row either has inherited the result, or holds all rows and stores them, or declines.
 //!
-//! A server of an earlier release ignores the rows and returns no result, which also means that it declines. Declined rows and small
-//! parts are written in the ordinary way.
+//! Declined rows and small parts are written in the ordinary way.
 //!
 //! A load lands seconds after its rows were checked against the erasure ledger. Each attempt therefore names a catalog version for which
 //! that check still holds, and an erasure [fences](Cluster::fence_loads) the earlier versions before it scans a table.

@@ -6,11 +6,11 @@ use crate::Cluster;
 use crate::call::{Route, is_transient};
 use crate::remaining_ranges::RemainingRanges;
 use crate::version;
+use common::Result;
 use common::cell_filter::{Filter, NamedRow};
 use common::key::KeyRange;
 use common::schema::{Table, TableKind};
 use common::version::VersionMap;
-use common::{Error, ErrorKind, Result};
 use futures::FutureExt;
 use protocol::rpc::local_read;
 use protocol::rpc::tablet::{MAX_PAGE_MESSAGE_BYTES, Page, PageRead, ReadAt, Target, WirePageRead};
@@ -125,10 +125,5 @@ async fn read_remote(cluster: &Cluster, request: PageRead, spare: bool) -> Resul
     let (table, tablet) = (request.target.table_id(), request.target.tablet_id());
     let (client, route) = if spare { cluster.spare_client(table, tablet)? } else { cluster.client(table, tablet)? };
     let mut client = client.max_decoding_message_size(MAX_PAGE_MESSAGE_BYTES);
-    match cluster.answered(route, client.read_page(WirePageRead::try_from(request)?)).await {
-        Err(e) if e.kind == ErrorKind::Unimplemented => {
-            Err(Error::unimplemented(format!("the server of tablet {tablet} is too old for filtered reads: finish the upgrade")))
-        }
-        response => Ok(response?.into_inner().into()),
-    }
+    Ok(cluster.answered(route, client.read_page(WirePageRead::try_from(request)?)).await?.into_inner().into())
 }

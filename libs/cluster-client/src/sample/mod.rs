@@ -35,8 +35,6 @@ const RUNS: u64 = 64;
 const RUN_ROWS: u64 = 64;
 /// Only the first columns of a wide table are sampled.
 const MAX_COLUMNS: usize = 128;
-/// Twice what a tablet server sends for each requested row. Release 0.1.0 has no such limit, so it is checked here.
-const MAX_BYTES_PER_ROW: usize = 512;
 /// The least recently used sample is evicted beyond this.
 const MAX_CACHED_TABLES: usize = 64;
 const MAX_AGE: Duration = Duration::from_secs(600);
@@ -199,12 +197,8 @@ async fn fetch_from(cluster: &Cluster, table: &Table, schema: &SchemaRef, tablet
         async move { client.scan(request).await }
     };
     let (chunks, route) = cluster.call_any(Target::new(table.id, tablet), Need::Recent, send).await?;
-    let (mut reader, mut runs, mut bytes) = (BatchReader::new(route, chunks), Vec::new(), 0_usize);
+    let (mut reader, mut runs) = (BatchReader::new(route, chunks), Vec::new());
     while let Some(batch) = reader.next(cluster).await? {
-        bytes += batch.rows.columns().iter().map(|column| column.to_data().get_slice_memory_size().unwrap_or_default()).sum::<usize>();
-        if bytes > rows as usize * MAX_BYTES_PER_ROW {
-            break;
-        }
         runs.push(batch.rows);
     }
     Ok(runs)

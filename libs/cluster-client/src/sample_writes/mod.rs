@@ -22,7 +22,6 @@ use common::ids::TabletId;
 use common::schema::Table;
 use common::{Error, ErrorKind, Result};
 use futures::{StreamExt, TryStreamExt, stream};
-use protocol::catalog::SSTABLE_V5;
 use protocol::rpc::tablet::{Target, WriteSamplesRequest, WriteSamplesResponse};
 use series_model::SampleBatch;
 use std::time::Duration;
@@ -55,9 +54,6 @@ impl Cluster {
             let checked = self.catalog();
             if let Some(erased) = ErasedRows::of(&checked, table.id) {
                 refused.extend(refusals::take_erased(erased, batch, &mut pending));
-            }
-            if !batch.composites().is_empty() && self.catalog().record(SSTABLE_V5).is_none() {
-                refused.extend(pending.extract_if(.., |at| batch.composite(*at).is_some()).map(|at| (Refusal::Unsupported, at)));
             }
             let mut error = None;
             for delivery in self.deliver_all(table, batch, std::mem::take(&mut pending), settings.series_limit(), checked.version).await? {

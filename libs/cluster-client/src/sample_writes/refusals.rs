@@ -14,8 +14,6 @@ pub enum Refusal {
     SeriesLimit,
     /// It belongs to an erased subject.
     Erased,
-    /// It is a native histogram, and the cluster can still have tablet servers of release 0.2.0.
-    Unsupported,
     /// It lies among the samples of a roll-up, which have expired, so it may be one of them.
     Overlap,
 }
@@ -48,7 +46,6 @@ impl Refusal {
             Self::TooOld => "too_old",
             Self::SeriesLimit => "series_limit",
             Self::Erased => "erased",
-            Self::Unsupported => "unsupported",
             Self::Overlap => "overlap",
         }
     }
@@ -67,10 +64,6 @@ impl Refusal {
             Self::SeriesLimit => format!(
                 "the new series {name}{labels} exceeds the limit of {limit} active series of table '{table}': \
                  drop labels that have many values, or raise `metrics.max_series`"
-            ),
-            Self::Unsupported => format!(
-                "the native histogram {name}{labels} needs SSTable version 5, which this cluster does not write yet: \
-                 upgrade all servers, then change or drop any table to end the rollback period"
             ),
             Self::Overlap => format!(
                 "the sample of {name}{labels} at {} overlaps a roll-up of table '{table}', which may have it already: \

@@ -91,7 +91,6 @@ async fn requests_to_a_frozen_server_follow_their_tablet() {
 async fn a_combined_write_to_a_frozen_server_follows_its_tablets() {
     let setup = setup().await;
     setup.fake.state.lock().faults = vec![Fault::Stuck];
-    setup.fake.state.lock().combined_writes = Some(0);
     let write = setup.cluster.write(&setup.table, vec![set("a", "1"), set("z", "1")]);
     let (results, ()) = tokio::join!(tokio::time::timeout(std::time::Duration::from_secs(25), write), fail_over(&setup));
     assert!(results.unwrap().unwrap().iter().all(Result::is_ok));

@@ -38,7 +38,7 @@ async fn a_load_is_attached_once_through_lost_responses_and_splits() {
 }
 
 #[tokio::test]
-async fn a_server_of_an_earlier_release_gets_a_load_as_ordinary_writes() {
+async fn a_declined_load_becomes_ordinary_writes() {
     let setup = setup().await;
     let loaded = setup.cluster.load(&setup.table, &[batch(&['k'], None), batch(&['a', 'z'], Some(5))]).await.unwrap();
     let rejected: Vec<_> = loaded.rejected.iter().map(|(at, error)| (*at, error.message.as_str())).collect();

@@ -41,8 +41,6 @@ pub enum Written {
     Done,
     /// The condition of this row does not hold. The transaction must be dropped.
     Conflict(TableId, Bytes),
-    /// A server runs an earlier release. Nothing was written, and these are the writes.
-    Unsupported(Vec<TableWrites>),
 }
 
 /// A transaction's locks and staged rows. Dropping it rolls them back, unless the commit has begun to decide.
@@ -79,10 +77,7 @@ impl Coordinator {
     /// # Errors
     /// A deadlock, and those of a read.
     pub async fn lock(&self, table: &Arc<Table>, rows: Vec<RowWrite>) -> Result<Vec<Bytes>> {
-        match self.send_rows(table, rows, &|| Ok(Action::Lock)).await {
-            Err(e) if e.kind == ErrorKind::Unimplemented => Ok(Vec::new()),
-            conflicts => conflicts,
-        }
+        self.send_rows(table, rows, &|| Ok(Action::Lock)).await
     }
 
     /// Stages writes, which no other transaction sees before the commit.
@@ -90,10 +85,7 @@ impl Coordinator {
     /// # Errors
     /// Those of a write. The transaction must then be dropped.
     pub async fn stage(&mut self, writes: Vec<TableWrites>) -> Result<Written> {
-        match self.participants.cluster.enable_commits().await {
-            Err(e) if e.kind == ErrorKind::Unimplemented && !self.has_staged => return Ok(Written::Unsupported(writes)),
-            enabled => enabled?,
-        }
+        self.participants.cluster.enable_commits().await?;
         self.has_staged = true;
         // Staging is concurrent, so two commits could each get one of two locks.
         let locks_first = is_small(&writes);
@@ -148,7 +140,6 @@ impl Coordinator {
                 Ok(Reply::Done(_)) => return Ok(Written::Done),
                 Ok(Reply::Conflicts(keys)) => return Ok(Written::Conflict(only.table.id, keys.into_iter().next().unwrap_or_default())),
                 Ok(_) => {}
-                Err(e) if e.kind == ErrorKind::Unimplemented && !*in_doubt => return Ok(Written::Unsupported(writes)),
                 Err(e) => return Err(e),
             }
         }

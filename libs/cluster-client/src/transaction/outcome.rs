@@ -57,10 +57,10 @@ impl Cluster {
     /// Has the masters create `system.commits`.
     ///
     /// # Errors
-    /// `Unimplemented` unless all servers are known to take part in transactions.
+    /// `Unavailable`.
     pub async fn enable_commits(&self) -> Result<()> {
         if self.catalog().record(COMMITS_ENABLED).is_none() {
-            self.submit(Command::EnableCommits).await.map_err(|e| Error::new(ErrorKind::Unimplemented, e.message))?;
+            self.submit(Command::EnableCommits).await?;
         }
         self.commits_table().await.map(drop)
     }

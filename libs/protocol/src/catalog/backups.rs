@@ -270,7 +270,7 @@ impl Backups {
         Self::from_records(catalog.records_under(PREFIX).map(|record| &**record))
     }
 
-    /// Decodes the records under [`PREFIX`]. A record of a newer release that does not decode is left out.
+    /// Decodes the records under [`PREFIX`]. A record that does not decode is left out.
     pub fn from_records<'a>(records: impl Iterator<Item = &'a Record>) -> Self {
         fn parse<T: DeserializeOwned>(record: &Record) -> Option<T> {
             record.parse().ok()

@@ -48,7 +48,7 @@ pub struct DeltaState {
     /// The rows that runs by key have read since the last rebuild.
     #[serde(skip_serializing_if = "is_zero")]
     pub rows_since_rebuild: u64,
-    /// The times for which the rows stand. `None` if they may include results of expired rows, as after a run of release 0.3.0.
+    /// The times for which the rows stand. `None` if they may include results of expired rows.
     ///
     /// No transition of the master's state depends on this field or the next, so they need no log format.
     #[serde(skip_serializing_if = "Option::is_none")]

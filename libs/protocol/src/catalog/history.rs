@@ -35,7 +35,7 @@ pub fn append_start(mut starts: Vec<u32>, id: std::num::NonZeroU32) -> Result<Re
     RecordWrite::put(STARTS, &&starts[starts.len().saturating_sub(MAX_STARTS)..])
 }
 
-/// The history of one table. The default stands for a position of release 0.1.0 or 0.2.0, which names none.
+/// The history of one table. The default stands for a position that names none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
     /// A hash of the cluster id and the restores; 0 if unknown.

@@ -43,7 +43,7 @@ impl Record {
     /// `Internal` if it is not a `T`.
     pub fn parse<T: DeserializeOwned>(&self) -> Result<T> {
         serde_json::from_str(&self.value.0).map_err(|e| {
-            Error::internal(format!("record '{}' does not decode at byte {}: a newer release may have written it", self.key, e.column()))
+            Error::internal(format!("record '{}' does not decode at byte {}: a later version may have written it", self.key, e.column()))
         })
     }
 }

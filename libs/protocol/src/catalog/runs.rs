@@ -42,10 +42,10 @@ pub struct RunRecord {
     /// The refresh method, such as `delta: 3`, `by key: 1` or `whole: first build`. Empty for a run of whole windows.
     #[serde(default)]
     pub path: String,
-    /// What `path` says to people. Releases up to 0.3.0 do not record it.
+    /// What `path` says to people. A stored record may lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub method: Option<RunMethod>,
-    /// `distributed: ` and its number of tasks, or `one process: ` and the reason. Releases up to 0.2.0 do not record it.
+    /// `distributed: ` and its number of tasks, or `one process: ` and the reason. A stored record may lack it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub execution: String,
     /// Output times computed; empty for a table without windows.
@@ -64,7 +64,7 @@ pub struct RunRecord {
     pub rows_changed: u64,
     /// Inputs with the versions read, as `name@version`.
     pub inputs: Vec<String>,
-    /// The cut for which it computed. Releases up to 0.3.0 do not record it.
+    /// The cut for which it computed. A stored record may lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cut: Option<super::cuts::Cut>,
     /// Ancestors that had due windows which this run did not wait for.
@@ -78,7 +78,7 @@ pub struct RunRecord {
     pub runner: String,
     /// Why it failed.
     pub error: Option<String>,
-    /// With an error: the data test that failed, or empty for another cause. Releases up to 0.2.0 do not record it.
+    /// With an error: the data test that failed, or empty for another cause. A stored record may lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_test: Option<String>,
     /// Its parts, as far as it came, with what each has cost.

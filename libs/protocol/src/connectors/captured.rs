@@ -63,7 +63,7 @@ pub struct Versions {
     /// The [`Table::retypings`] that the published rows have.
     #[serde(default, skip_serializing_if = "is_default")]
     pub retypings: u32,
-    /// The number of columns that they have. It is 0 if release 0.2 has published them.
+    /// The number of columns that they have. It is 0 in a stored record that lacks it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub columns: u32,
 }

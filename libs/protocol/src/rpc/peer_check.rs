@@ -2,8 +2,6 @@
 //!
 //! - A client names its cluster in the `user-agent` header of every call ([`bind`]).
 //! - A server names its cluster in every response, and rejects calls from another cluster without executing them.
-//!
-//! Processes of release 0.1.0 name no cluster and are accepted, so that a rolling upgrade works.
 
 use super::channel;
 use super::in_process::ServiceRegistry;

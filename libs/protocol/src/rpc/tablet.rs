@@ -114,7 +114,7 @@ pub struct ReadAt {
     /// Published runs that tablets may not have applied, oldest first.
     #[prost(message, repeated, tag = "2")]
     pub runs: Vec<RunVersion>,
-    /// When scans and change scans judge ages; absent: at the server's time. Servers up to release 0.3.0 ignore it.
+    /// When scans and change scans judge ages; absent: at the server's time.
     #[prost(message, optional, tag = "3")]
     pub ages: Option<Ages>,
 }
@@ -214,7 +214,7 @@ impl From<WireTimes> for TimeRange {
 /// It was done, durably.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Done {
-    /// Microseconds of the server's CPU time that staging took. Absent for other calls, and up to release 0.2.0.
+    /// Microseconds of the server's CPU time that staging took. Absent for other calls.
     #[prost(fixed64, optional, tag = "1")]
     pub cpu_us: Option<u64>,
 }
@@ -225,10 +225,10 @@ pub struct StatusRequest {
     /// Which tablet.
     #[prost(message, optional, tag = "1")]
     pub target: Option<Target>,
-    /// Also asks for its version at this time, in µs. Release 0.2.0 ignores it.
+    /// Also asks for its version at this time, in µs.
     #[prost(sint64, optional, tag = "2")]
     pub as_of: Option<i64>,
-    /// Also asks for keys that cut it into this many parts of about equal size. Releases up to 0.2.0 ignore it.
+    /// Also asks for keys that cut it into this many parts of about equal size.
     #[prost(uint32, tag = "3")]
     pub split_parts: u32,
     /// The response lists the two-phase commits of this many past µs.
@@ -274,7 +274,7 @@ pub struct StatusResponse {
     /// The earliest event time that SSTables say they have, µs; rows in memory, and those whose key has none, may be earlier.
     #[prost(sint64, optional, tag = "7")]
     pub earliest: Option<i64>,
-    /// The version of the schema that the tablet applies. Release 0.1.0 does not send it.
+    /// The version of the schema that the tablet applies.
     #[prost(uint64, optional, tag = "12")]
     pub schema_version: Option<u64>,
     /// Its version at [`StatusRequest::as_of`]. Empty if its history begins later.
@@ -292,7 +292,7 @@ pub struct StatusResponse {
     /// Present if a read replica answers: its staleness in milliseconds.
     #[prost(uint32, optional, tag = "51")]
     pub staleness_ms: Option<u32>,
-    /// Present if the owner of a raw tablet answers, after release 0.3.0.
+    /// Present if the owner of a raw tablet answers.
     #[prost(message, optional, tag = "60")]
     pub commits: Option<RecentCommits>,
 }

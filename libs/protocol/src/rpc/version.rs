@@ -1,6 +1,6 @@
 //! The RPC version, which keeps releases apart that cannot work together.
 //!
-//! - A client names its version in the `user-agent` header of every call. Release 0.1.0 names none and counts as version 1.
+//! - A client names its version in the `user-agent` header of every call.
 //! - A server names its version in every response. It accepts its own version and the two adjacent ones, and rejects other calls
 //!   without executing them.
 //!
@@ -23,9 +23,9 @@ use tonic::codegen::http::{HeaderMap, HeaderName, HeaderValue, header};
 use tonic::metadata::MetadataValue;
 
 /// The RPC version of this release.
-pub const RPC_VERSION: u32 = 2;
+pub const RPC_VERSION: u32 = 3;
 /// [`RPC_VERSION`] as a header value.
-const RPC_VERSION_TEXT: &str = "2";
+const RPC_VERSION_TEXT: &str = "3";
 /// The version of a peer that names none.
 const UNNAMED_VERSION: &str = "1";
 /// The `user-agent` product token that precedes a client's version.
@@ -61,7 +61,7 @@ fn reject_as(own: u32, headers: &HeaderMap) -> Option<Status> {
     // `NotMine` tells every client that the call may succeed elsewhere. The precision bounds what is echoed.
     let mut status = not_executed(Error::not_mine(format!(
         "the caller has RPC version {caller:.16} and the server has RPC version {own}, but only adjacent versions work together: \
-         upgrade one release at a time"
+         upgrade one release at a time, or stop the whole cluster to upgrade it"
     )));
     status.metadata_mut().insert(REJECTED, MetadataValue::from_static("1"));
     Some(status)

@@ -119,7 +119,7 @@ impl PointReader {
         let parse = |plain: Vec<u8>| {
             let (versions, stored) = lines(&plain)?;
             let mut found: ClusterState = from_json(stored)?;
-            state::repair_state(&mut found);
+            crate::upgrade::repair_state(&mut found);
             Ok((from_json(versions)?, found))
         };
         self.read(point, parse).await

@@ -293,7 +293,7 @@ impl Repository {
 
     pub(super) async fn state(&self, list: &List) -> Result<ClusterState> {
         let mut found = self.decode(&list.state, self.read(&list.state).await?).await?;
-        state::repair_state(&mut found);
+        crate::upgrade::repair_state(&mut found);
         Ok(found)
     }
 

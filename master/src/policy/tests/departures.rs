@@ -23,25 +23,20 @@ fn second_server(leader: &mut Leader) -> ServerId {
 fn a_server_with_a_wal_on_disk_keeps_its_tablets_when_it_stops() {
     let (mut leader, first) = serving();
     second_server(&mut leader);
-    leader.soft_state.masters_upgraded = true;
-    assert!(!can_hand_over(&leader.state, &leader.soft_state, first, true));
+    assert!(!can_hand_over(&leader.state, &leader.soft_state, first));
     let open = leader.tablets(&TabletState::Open, 0);
     report_leaving(&mut leader, first, open);
     assert_eq!(leader.decide(), []);
 }
 
 #[test]
-fn a_drained_server_with_a_wal_on_disk_hands_over_only_once_all_masters_are_upgraded() {
+fn a_drained_server_with_a_wal_on_disk_hands_over() {
     let (mut leader, first) = serving();
     let second = second_server(&mut leader);
     leader.command(Command::Drain { server: first, drain: true });
-    assert!(!can_hand_over(&leader.state, &leader.soft_state, first, false));
-    assert!(can_hand_over(&leader.state, &leader.soft_state, first, true));
+    assert!(can_hand_over(&leader.state, &leader.soft_state, first));
     let open = leader.tablets(&TabletState::Open, 0);
     report_leaving(&mut leader, first, open);
-    assert_eq!(leader.decide(), []);
-
-    leader.soft_state.masters_upgraded = true;
     leader.settle();
     assert!(handover_pending(&leader.state, &leader.soft_state, first, Incarnation(1)));
     let closed = leader.tablets(&TabletState::Closed, 0);
@@ -76,7 +71,6 @@ fn a_draining_server_reopens_the_tablets_whose_wal_is_on_its_volume() {
 fn the_target_of_a_move_waits_for_it_and_departing_servers_do_not_wait_for_each_other() {
     let (mut leader, first) = serving();
     let second = second_server(&mut leader);
-    leader.soft_state.masters_upgraded = true;
     leader.command(Command::Drain { server: first, drain: true });
     let open = leader.tablets(&TabletState::Open, 0);
     report_leaving(&mut leader, first, open);
@@ -84,7 +78,7 @@ fn the_target_of_a_move_waits_for_it_and_departing_servers_do_not_wait_for_each_
     report_leaving(&mut leader, second, Vec::new());
     leader.settle();
     assert!(handover_pending(&leader.state, &leader.soft_state, second, Incarnation(1)));
-    assert!(!can_hand_over(&leader.state, &leader.soft_state, first, true));
+    assert!(!can_hand_over(&leader.state, &leader.soft_state, first));
 }
 
 #[test]
@@ -105,11 +99,6 @@ fn old_dead_servers_are_forgotten_unless_their_wal_is_needed() {
     leader.pass(LEASE + LEASE_MARGIN + Duration::from_secs(1));
     leader.settle();
     assert!(!leader.state.servers[&owner].live);
-    leader.at += Duration::from_secs(1);
-    leader.settle();
-    assert_eq!(leader.state.servers.len(), idle.len() + 1, "an older master could not read the entry");
-
-    leader.soft_state.masters_upgraded = true;
     leader.at += Duration::from_secs(1);
     leader.settle();
     assert_eq!(leader.state.servers.len(), MAX_UNNEEDED_SERVERS / 2 + 1);

@@ -36,12 +36,3 @@ fn only_an_answer_to_its_own_request_ends_a_procedure_also_under_a_new_leader() 
     let failed = answer(&mut leader, server, Some(Maintained { procedure: second, error: Some("no space".into()) }));
     assert_eq!((failed.step.as_str(), failed.error.as_deref()), ("failed", Some("tablet 1: no space")));
 }
-
-#[test]
-fn a_tablet_on_a_server_of_an_older_release_fails_the_procedure() {
-    let (mut leader, _) = serving();
-    compact(&mut leader);
-    leader.settle();
-    let failed = leader.state.maintenance_views().pop().unwrap();
-    assert!(failed.error.as_deref().is_some_and(|error| error.contains("upgrade that server")), "{failed:?}");
-}

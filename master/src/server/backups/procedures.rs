@@ -5,7 +5,6 @@ use crate::backup::Progress;
 use crate::backup::cluster::{BackupRequest, Claim, Repository, Verifier, delete_backup, delete_unused, write_backup};
 use crate::entry::{BackupStep, Change, ClusterOperation};
 use crate::metrics::BACKUP_COPIED_BYTES;
-use crate::server::features::Feature;
 use crate::server::node::Node;
 use crate::state::{ClusterState, TableOperation};
 use common::ids::ProcedureId;
@@ -177,10 +176,6 @@ async fn copy(
     let request = BackupRequest { ledger_version: write_ledger(node, repository, Claim::Owned).await?, ..*request };
     let (document, has_unused) = write_backup(repository, &node.store, &mut cut, &request, &progress(node, id, bytes_per_second)).await?;
     write_ledger(node, repository, Claim::Owned).await?;
-    if let Some((table, damage)) = cut.omitted.first_key_value().filter(|_| !Feature::Cuts.is_known(node)) {
-        // A master from before that feature would take the backup for a complete one.
-        return Err(Error::corrupt(format!("table '{table}': {damage}")));
-    }
     node.read_index.confirm_leadership().await?;
     let summary = repository.publish(&document).await?;
     BACKUP_COPIED_BYTES.inc_by(summary.copied_bytes);

@@ -2,7 +2,6 @@
 
 use super::procedures::{follow_repository, write_ledger};
 use crate::backup::cluster::{Claim, Repository, SelectedTable};
-use crate::server::features::Feature;
 use crate::server::node::Node;
 use crate::{backup, state};
 use common::{Error, Result};
@@ -29,9 +28,6 @@ pub(in crate::server) async fn prepare(node: &Node, request: BackupCommand) -> R
         }
         BackupCommand::Schedule { schedule: Some(schedule) } => {
             schedule.check()?;
-            if schedule.continuous {
-                Feature::ContinuousBackup.require(node, "back up continuously").await?;
-            }
             let location = usable(node, &schedule.location).await?;
             BackupCommand::Schedule { schedule: Some(BackupSchedule { location, from_settings: false, paused: false, ..schedule }) }
         }

@@ -2,7 +2,6 @@
 
 use crate::backup::cluster::Repository;
 use crate::entry::BackupStep;
-use crate::server::features::Feature;
 use crate::server::node::Node;
 use crate::state::due_backup_operation;
 use common::Result;
@@ -16,7 +15,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 pub(super) async fn run(node: &Node) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        if node.leads_in().is_none() || !Feature::ClusterBackups.is_known(node) {
+        if node.leads_in().is_none() {
             continue;
         }
         if let Err(e) = check(node).await {
@@ -41,9 +40,5 @@ async fn check(node: &Node) -> Result<()> {
 
 async fn configured(node: &Node) -> Result<Option<BackupSchedule>> {
     let Some(schedule) = node.policy.backup.schedule()? else { return Ok(None) };
-    // During a rolling upgrade, the backups go on without the archive.
-    let continuous = schedule.continuous
-        && (node.state().state.backups().schedule.is_some_and(|(current, _)| current.continuous)
-            || Feature::ContinuousBackup.obstacle(node).await.is_none());
-    Ok(Some(BackupSchedule { location: Repository::canonical(&schedule.location).await?, continuous, ..schedule }))
+    Ok(Some(BackupSchedule { location: Repository::canonical(&schedule.location).await?, ..schedule }))
 }

@@ -66,12 +66,12 @@ impl Batcher {
         Self { log, queue }
     }
 
-    /// Commits a command, and returns the index of its entry too. A claim or a publish may share the entry if `masters_read_batches`.
+    /// Commits a command, and returns the index of its entry too. A claim or a publish may share the entry.
     ///
     /// # Errors
     /// The command's own; `Unavailable` if it was not committed or the outcome is unknown.
-    pub(super) async fn propose(&self, command: Command, masters_read_batches: bool) -> Result<(u64, Reply)> {
-        let may_share = masters_read_batches && matches!(command, Command::Claim { .. } | Command::Publish(_));
+    pub(super) async fn propose(&self, command: Command) -> Result<(u64, Reply)> {
+        let may_share = matches!(command, Command::Claim { .. } | Command::Publish(_));
         let bytes = if may_share { json::size_within(&command, FULL_BYTES) } else { None };
         let Some(bytes) = bytes else { return self.propose_alone(Operation::Command(AsJson(command))).await };
         let (reply, replied) = oneshot::channel();

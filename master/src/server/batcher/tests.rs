@@ -72,15 +72,15 @@ impl Layer {
         let names: Vec<String> = (0..tables).map(|n| format!("core.t{n}")).collect();
         let put = names.iter().map(|name| definition(name)).collect();
         let define = Command::ApplyDefinitions { sources: Vec::new(), put, remove: Vec::new(), base: None, seeds: String::new() };
-        batcher.propose(Command::CreateTable { spec: spec("raw.a") }, true).await.unwrap();
-        batcher.propose(define, true).await.unwrap();
+        batcher.propose(Command::CreateTable { spec: spec("raw.a") }).await.unwrap();
+        batcher.propose(define).await.unwrap();
         log.sizes.lock().clear();
         let tables = names.iter().map(|name| log.applied().state.table_named(name).unwrap().id).collect();
         Self { log, batcher, tables }
     }
 
-    async fn propose_all(&self, commands: Vec<Command>, masters_read_batches: bool) -> Vec<Result<(u64, Reply)>> {
-        join_all(commands.into_iter().map(|command| self.batcher.propose(command, masters_read_batches))).await
+    async fn propose_all(&self, commands: Vec<Command>) -> Vec<Result<(u64, Reply)>> {
+        join_all(commands.into_iter().map(|command| self.batcher.propose(command))).await
     }
 
     fn claims(&self, runner: &str) -> Vec<Command> {
@@ -88,7 +88,7 @@ impl Layer {
     }
 
     async fn claim_all(&self) -> Vec<ClaimId> {
-        let replies = self.propose_all(self.claims("r"), true).await;
+        let replies = self.propose_all(self.claims("r")).await;
         let id = |reply: Result<(u64, Reply)>| match reply.unwrap().1 {
             Reply::Claimed { claim, .. } => claim,
             other => panic!("{other:?}"),
@@ -102,7 +102,7 @@ impl Layer {
         let run = |(claim, millis): (ClaimId, u64)| async move {
             sleep(Duration::from_millis(millis)).await;
             let sent = Instant::now();
-            self.batcher.propose(publish(claim, "f1"), true).await.unwrap();
+            self.batcher.propose(publish(claim, "f1")).await.unwrap();
             sent.elapsed()
         };
         join_all(claims.into_iter().zip(run_times.iter().copied()).map(run)).await
@@ -164,18 +164,11 @@ async fn members_of_a_batch_fail_separately_and_leave_the_state_of_single_entrie
     let alone = |command: &Command| crate::state::apply(&mut expected, &Entry { at, what: Operation::Command(AsJson(command.clone())) });
     let expected_replies: Vec<_> = commands.iter().map(alone).collect();
 
-    let replies: Vec<_> = layer.propose_all(commands, true).await.into_iter().map(|result| result.map(|(_, reply)| reply)).collect();
+    let replies: Vec<_> = layer.propose_all(commands).await.into_iter().map(|result| result.map(|(_, reply)| reply)).collect();
     assert_eq!(layer.entries(), [3, 4]);
     assert_eq!(Vec::from_iter(replies.iter().map(Result::is_ok)), [true, false, true, false]);
     assert_eq!(replies, expected_replies);
     assert_eq!(layer.log.applied().state, expected);
-}
-
-#[tokio::test(start_paused = true)]
-async fn no_entry_is_a_batch_until_all_masters_read_them() {
-    let layer = Layer::of(3).await;
-    assert!(layer.propose_all(layer.claims("r"), false).await.iter().all(Result::is_ok));
-    assert_eq!(layer.entries(), [1, 1, 1]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -211,9 +204,9 @@ async fn batches_are_bounded_in_commands_and_bytes() {
     assert_eq!(layer.entries(), [MAX_COMMANDS, 2]);
 
     let layer = Layer::of(3).await;
-    layer.propose_all(layer.claims(&"r".repeat(FULL_BYTES / 2)), true).await;
+    layer.propose_all(layer.claims(&"r".repeat(FULL_BYTES / 2))).await;
     assert_eq!(layer.entries(), [2, 1]);
-    layer.propose_all(layer.claims(&"r".repeat(FULL_BYTES)), true).await;
+    layer.propose_all(layer.claims(&"r".repeat(FULL_BYTES))).await;
     assert_eq!(layer.entries(), [1, 1, 1]);
 }
 
@@ -221,7 +214,7 @@ async fn batches_are_bounded_in_commands_and_bytes() {
 async fn a_failed_commit_is_reported_to_every_member() {
     let layer = Layer::of(2).await;
     layer.log.is_deposed.store(true, Ordering::Relaxed);
-    for result in layer.propose_all(layer.claims("r"), true).await {
+    for result in layer.propose_all(layer.claims("r")).await {
         let error = result.unwrap_err();
         assert!(error.kind == ErrorKind::Unavailable && error.message.contains("does not lead"), "{error}");
     }

@@ -1,4 +1,4 @@
-//! Membership upkeep: tracks the members' log formats, completes interrupted changes, and removes departed masters.
+//! Membership upkeep: completes interrupted changes, and removes departed masters.
 //!
 //! With `bootstrap`, a member has departed if its address is not in `masters` and it has stopped answering. Any voter asks the
 //! leader for the removal, because the leader may still have the old list during a rolling restart.
@@ -43,7 +43,6 @@ async fn repeat(node: &Node) {
         if node.policy.bootstrap && super::address_and_vote(node, node.id).1 {
             remove_departed(node, &mut unreachable_since).await;
         }
-        node.control.refresh_formats().await;
         tokio::time::sleep(UPKEEP_INTERVAL).await;
     }
 }

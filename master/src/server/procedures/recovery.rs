@@ -1,7 +1,6 @@
 //! Recovery tasks of the leader: frees tablets of a lost WAL, and compares derived tables with the manifests of their tablets.
 
 use crate::entry::{Change, TabletRuns};
-use crate::server::features::Feature;
 use crate::server::in_flight::Task;
 use crate::server::node::Node;
 use crate::state::{ClusterState, Tablet};
@@ -18,14 +17,11 @@ const MAX_CONCURRENT_READS: usize = 16;
 
 /// The tasks that can run now.
 pub(super) fn due(node: &Node) -> Vec<Task> {
-    let tasks: Vec<Task> = {
-        let soft_state = node.soft_state();
-        let index = soft_state.index();
-        let abandoning = index.waiting().filter(|(_, tablet)| tablet.is_abandoning_wal()).map(|(id, _)| Task::AbandonWal(id));
-        let unverified = index.awaited().filter(|(id, derived)| derived.unverified && index.of_table(*id).all(|(_, tablet)| tablet.open));
-        abandoning.chain(unverified.map(|(id, _)| Task::Resync(id))).collect()
-    };
-    if tasks.is_empty() || Feature::Recovery.is_known(node) { tasks } else { Vec::new() }
+    let soft_state = node.soft_state();
+    let index = soft_state.index();
+    let abandoning = index.waiting().filter(|(_, tablet)| tablet.is_abandoning_wal()).map(|(id, _)| Task::AbandonWal(id));
+    let unverified = index.awaited().filter(|(id, derived)| derived.unverified && index.of_table(*id).all(|(_, tablet)| tablet.open));
+    abandoning.chain(unverified.map(|(id, _)| Task::Resync(id))).collect()
 }
 
 /// Writes a tablet's manifest without its lost WAL.

@@ -1,26 +1,15 @@
-//! The leader's part of alerts: it closes those of tables that a command removes, and gates those of sources.
+//! The leader's part of alerts: it closes those of tables that a command removes.
 //!
-//! The state machine drops the alerts of a removed table without a notice. The leader therefore settles them first, with entries that
-//! every release applies alike. [`Node::alert_gate`] keeps a new alert from coming in between.
+//! The state machine drops the alerts of a removed table without a notice. The leader therefore settles them first.
+//! [`Node::alert_gate`] keeps a new alert from coming in between.
 
 use crate::entry::{Entry, Operation};
-use crate::server::features::Feature;
 use crate::server::node::Node;
 use crate::{offload, state};
 use common::Result;
 use common::envelope::AsJson;
 use futures::future::try_join_all;
 use protocol::rpc::master::Command;
-
-/// Clears [`Alert::is_source`](protocol::catalog::Alert::is_source) while a master would ignore it.
-pub(super) async fn gate_source(node: &Node, command: &mut Command) {
-    let command = match command {
-        Command::By { what, .. } => what.as_mut(),
-        other => other,
-    };
-    let Command::Raise { alert } = command else { return };
-    alert.is_source = alert.is_source && Feature::SourceAlerts.obstacle(node).await.is_none();
-}
 
 /// Settles the alerts that `command` would drop.
 pub(super) async fn settle_dropped(node: &Node, command: &Command) -> Result<()> {

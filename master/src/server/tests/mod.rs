@@ -56,8 +56,7 @@ struct Fake {
     list: Replica<protocol::rpc::master::DesiredTablet>,
     tables: Replica<Arc<common::schema::Table>>,
     held: Vec<TabletReport>,
-    rpc_version: u32,
-    sstable_version: u16,
+    holds_ages: bool,
     up: mpsc::Sender<Json>,
     down: Streaming<Json>,
 }
@@ -67,8 +66,8 @@ impl Fake {
         let (up, reports) = mpsc::channel(8);
         let down = client.heartbeat(ReceiverStream::new(reports)).await.unwrap().into_inner();
         let incarnation = Incarnation(incarnation);
-        let (list, tables, rpc_version) = (Replica::default(), Replica::default(), protocol::rpc::version::RPC_VERSION);
-        let mut fake = Self { server, incarnation, sequence: 0, list, tables, held: Vec::new(), rpc_version, sstable_version: 5, up, down };
+        let (list, tables) = (Replica::default(), Replica::default());
+        let mut fake = Self { server, incarnation, sequence: 0, list, tables, held: Vec::new(), holds_ages: true, up, down };
         fake.report().await;
         fake
     }
@@ -87,12 +86,12 @@ impl Fake {
             wall: SystemClock::shared().now(),
             leaving: false,
             telemetry: None,
-            rpc_version: self.rpc_version,
+            rpc_version: protocol::rpc::version::RPC_VERSION,
             keeps_history: true,
-            holds_ages: true,
+            holds_ages: self.holds_ages,
             claim: None,
             scrubs: true,
-            sstable_version: self.sstable_version,
+            sstable_version: 5,
             stage_worker: None,
             store: Default::default(),
             wal: Default::default(),
@@ -135,7 +134,7 @@ impl Fake {
 
 /// Follows the catalog until it is as wanted.
 async fn until(client: &mut Client, is: impl Fn(&Catalog) -> bool) -> Catalog {
-    let mut stream = client.watch(Json::of(&WatchRequest { known: 0, only: None, keepalive: false }).unwrap()).await.unwrap().into_inner();
+    let mut stream = client.watch(Json::of(&WatchRequest { known: 0, only: None, keepalive: true }).unwrap()).await.unwrap().into_inner();
     within(async {
         let mut catalog = Catalog::default();
         loop {
@@ -277,33 +276,13 @@ async fn an_old_copy_of_the_data_folder_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_type_is_refused_until_the_tablet_servers_are_upgraded() {
-    let folder = tempfile::tempdir().unwrap();
-    let (master, mut client) = start(folder.path()).await;
-    let server = register(&mut client).await;
-    let mut fake = Fake::join(&mut client, server, 1).await;
-    fake.hold(system_tables().len()).await;
-    let spec: TableSpec = serde_json::from_str(r#"{"name": "raw.a", "columns": {"price": "decimal(12,2)"}}"#).unwrap();
-    for version in [0, protocol::rpc::version::RPC_VERSION] {
-        fake.rpc_version = version;
-        fake.report().await;
-        while fake.next().await.unwrap().answers < fake.sequence {}
-        match submit(&mut client, Command::CreateTable { spec: spec.clone() }).await {
-            Ok(_) => assert_ne!(version, 0),
-            Err(e) => assert!(version == 0 && e.message.contains("the type decimal, but the tablet server at 127.0.0.1:9"), "{e}"),
-        }
-    }
-    master.shutdown().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_new_cluster_writes_sstable_version_5_and_refuses_a_server_that_cannot_read_it() {
+async fn a_tablet_server_that_is_too_old_for_a_rolling_upgrade_gets_no_lease() {
     let folder = tempfile::tempdir().unwrap();
     let (master, mut client) = start(folder.path()).await;
     let server = register(&mut client).await;
     let mut fake = Fake::join(&mut client, server, 1).await;
     assert_eq!(fake.hold(system_tables().len()).await.sstable_version, 5);
-    fake.sstable_version = 0;
+    fake.holds_ages = false;
     fake.report().await;
     let e = loop {
         match fake.next().await {
@@ -311,6 +290,6 @@ async fn a_new_cluster_writes_sstable_version_5_and_refuses_a_server_that_cannot
             Err(e) => break e,
         }
     };
-    assert!(e.kind == ErrorKind::FailedPrecondition && e.message.contains("SSTables of version 5"), "{e}");
+    assert!(e.kind == ErrorKind::FailedPrecondition && e.message.contains("stop all processes of the cluster"), "{e}");
     master.shutdown().await.unwrap();
 }

@@ -11,9 +11,9 @@ use common::ids::TableId;
 use common::schema::{Generated, SubjectSpec, Table, TableKind};
 use common::time::Micros;
 use common::{Error, Result};
-use protocol::catalog::erasure::{IMPORTED_KEYS, LEDGER, LINEAGE_ENABLED, imported_entries};
+use protocol::catalog::erasure::{IMPORTED_KEYS, LEDGER, imported_entries};
 use protocol::catalog::{Record, RecordWrite};
-use protocol::environment::{split, undo::ENABLED};
+use protocol::environment::split;
 use protocol::rpc::master::{BackupContents, Command};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -165,18 +165,18 @@ impl<'a> TableRestore<'a> {
         Self { state, cluster, name, allow_unprotected, writes: Vec::new(), notes: Vec::new(), losses: Vec::new() }
     }
 
-    /// Applies the protection of a table backup. Those of releases up to 0.3.0 have none.
+    /// Applies the protection of a table backup. Its document may have none.
     ///
     /// # Errors
     /// `Internal` if a record does not decode.
     pub fn of_backup(mut self, contents: &mut BackupContents, protection: Option<&Protection>, begun_at: Micros) -> Result<Self> {
         let (is_foreign, table) = (!contents.backup.starts_with(self.cluster), &mut contents.table);
-        table.former_inputs.is_incomplete |= protection.is_none() && self.state.records.contains_key(LINEAGE_ENABLED);
+        table.former_inputs.is_incomplete |= protection.is_none();
         if let Some(protection) = protection.filter(|_| is_foreign) {
             table.spec.subject.clone_from(&protection.subject);
             self.install(table, protection)?;
         } else if is_foreign {
-            self.notes.push("the backup is of a release that stored no row policy: give the table one if it needs it".into());
+            self.notes.push("the backup has no row policies: give the table one if it needs it".into());
         } else {
             self.follow(table, begun_at);
         }
@@ -206,15 +206,8 @@ impl<'a> TableRestore<'a> {
     /// # Errors
     /// `Internal` if a record does not decode.
     pub fn of_repository(mut self, table: &mut Table, ledger: &Ledger, origin: &ClusterState, begun_at: Micros) -> Result<Self> {
-        let has_lineage = |state: &ClusterState| state.records.contains_key(LINEAGE_ENABLED);
-        table.former_inputs.is_incomplete |= has_lineage(self.state) && !has_lineage(origin);
-        let staged = sequences::staged(origin, table.id)?;
-        // Lineage is on once all masters read log format 7.
-        if has_lineage(self.state) {
-            self.writes.extend(staged);
-        } else if !staged.is_empty() {
-            self.notes.push("until all masters are upgraded, serial columns continue after their highest restored values".into());
-        }
+        table.former_inputs.is_incomplete |= !origin.keeps_lineage();
+        self.writes.extend(sequences::staged(origin, table.id)?);
         if ledger.cluster != self.cluster {
             let protection = Protection::of(&ledger.cluster, origin, table)?;
             self.install(table, &protection)?;
@@ -269,11 +262,8 @@ impl<'a> TableRestore<'a> {
             let (name, losses) = (&self.name, self.losses.join("; "));
             return Err(Error::refused(format!("cannot protect '{name}': {losses}; to restore it anyway, pass --allow-unprotected")));
         }
-        // Masters of release 0.2.0 keep no warning, and replicas must not diverge.
-        if self.state.records.contains_key(ENABLED) {
-            let all: Vec<_> = contents.warning.take().into_iter().chain(self.losses).chain(self.notes).collect();
-            contents.warning = (!all.is_empty()).then(|| all.join("; "));
-        }
+        let all: Vec<_> = contents.warning.take().into_iter().chain(self.losses).chain(self.notes).collect();
+        contents.warning = (!all.is_empty()).then(|| all.join("; "));
         let contents = Some(Box::new(contents));
         Ok(Command::RestoreTable { location, name: self.name, contents, allow_unprotected: false }.with_records(self.writes))
     }

@@ -1,13 +1,13 @@
 //! Keeps frozen windows frozen when the retention of an input gets longer, because its expired rows do not return.
 
-use crate::state::tables::reader_ages::{has_reader_ages, max_age_for};
+use crate::state::tables::reader_ages::max_age_for;
 use crate::state::{ClusterState, Definition, DerivedState, differences};
 use common::ids::TableId;
 use common::schema::{PastExpiry, Table};
 use common::time::Micros;
 use common::version::RangeSet;
 use protocol::catalog::ExpiredInput;
-use protocol::environment::{self, split, undo::ENABLED};
+use protocol::environment::{self, split};
 use protocol::rpc::master::{BackedUpDefinition, InputProgress};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,9 +15,9 @@ use std::time::Duration;
 /// The entries of one reader for one input. Further ones are merged, which can only freeze more windows.
 const MAX_ENTRIES: usize = 8;
 
-/// Updates [`DerivedState::expired`] after a command. Earlier releases do not, so it waits for the record [`ENABLED`].
+/// Updates [`DerivedState::expired`] after a command.
 pub(crate) fn follow_command(before: &ClusterState, state: &mut ClusterState, at: Micros) {
-    if !before.records.contains_key(ENABLED) {
+    if !before.keeps_undo() {
         return;
     }
     let changed = differences(&before.tables, &state.tables).filter_map(|(_, table)| table.cloned());
@@ -103,7 +103,7 @@ fn oldest_row(earlier: Duration, present: Option<Duration>, at: Micros) -> Optio
 
 /// As [`oldest_row`], for any family.
 fn oldest_cell(state: &ClusterState, old: &Table, new: &Table, at: Micros) -> Option<Micros> {
-    if has_reader_ages(state) { Some(at.before(old.max_age_below(new)?)) } else { oldest_row(old.max_age()?, new.max_age(), at) }
+    if state.keeps_lineage() { Some(at.before(old.max_age_below(new)?)) } else { oldest_row(old.max_age()?, new.max_age(), at) }
 }
 
 /// The windows that may stay frozen. A newer one that is still incomplete has to finish.

@@ -43,7 +43,7 @@ impl Tablet {
         Self { manifest_epoch: Some(Epoch(0)), ..Self::new(table, range) }
     }
 
-    /// Takes the tablet from its owner. An open tablet has a manifest, which states of release 0.1.0 do not record.
+    /// Takes the tablet from its owner. An open tablet has a manifest, which a stored state may not record.
     pub(crate) fn release(&mut self) {
         if self.open {
             self.manifest_epoch = Some(self.epoch);

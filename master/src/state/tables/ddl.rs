@@ -46,7 +46,7 @@ pub(crate) fn change_raw(state: &mut ClusterState, spec: &TableSpec) -> Result<A
     if table.spec == *spec {
         return Ok(table.clone());
     }
-    let is_captured = state.owner_of(table.id).is_some() && state.records.contains_key(undo::ENABLED);
+    let is_captured = state.owner_of(table.id).is_some() && state.keeps_undo();
     if is_captured && !table.spec.column_changes(spec).is_empty() {
         return Err(Error::refused(format!("a source writes table '{}', so its columns cannot be dropped or renamed", spec.name)));
     }

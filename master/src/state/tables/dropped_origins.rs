@@ -6,10 +6,9 @@ use crate::state::ClusterState;
 use common::schema::{SubjectSpec, Table, TableKind};
 use common::time::Micros;
 use common::value::ValueType;
-use protocol::catalog::erasure::LINEAGE_ENABLED;
 use protocol::catalog::{Record, RecordWrite};
 use protocol::environment;
-use protocol::environment::undo::{DroppedOrigin, ENABLED};
+use protocol::environment::undo::DroppedOrigin;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,8 +30,7 @@ pub(crate) fn pass_on(state: &mut ClusterState, origin: &Table, at: Micros) {
         state.tables.insert(copy.id, Arc::new(tagged(Table::clone(&copy), &tags)));
     }
     let subject = declared_subject(origin).filter(|_| origin.kind == TableKind::Raw);
-    // Masters of an earlier release keep no such record, and replicas must not diverge.
-    if (subject.is_some() || !tags.is_empty()) && environment::of(&origin.name).is_empty() && state.records.contains_key(ENABLED) {
+    if (subject.is_some() || !tags.is_empty()) && environment::of(&origin.name).is_empty() && state.keeps_undo() {
         let mut all = remembered(state, &origin.name);
         tags.into_iter().for_each(|(column, more)| all.tags.entry(column).or_default().extend(more));
         if subject.is_some() {
@@ -46,9 +44,7 @@ pub(crate) fn pass_on(state: &mut ClusterState, origin: &Table, at: Micros) {
 pub(super) fn take_over(state: &ClusterState, source: &Table, copy: Table) -> Table {
     let (copy, (id, name)) = (renames::follow(state, source, copy), renames::resolve(state, source.id, &source.name));
     // Another table may have taken the name. An origin is older than its copies.
-    let is_other = |found: &Arc<Table>| {
-        state.records.contains_key(LINEAGE_ENABLED) && if found.name == name { found.id != id } else { found.id > source.id }
-    };
+    let is_other = |found: &Arc<Table>| state.keeps_lineage() && if found.name == name { found.id != id } else { found.id > source.id };
     let dropped = copy.origins.iter().filter(|origin| state.table_named(origin).is_none_or(is_other));
     let all: Vec<_> = dropped.map(|origin| remembered(state, origin).tags).collect();
     all.iter().fold(copy, tagged)

@@ -1,20 +1,18 @@
 //! The edges "has read": a derived table that loses an input remembers it, so that erasures still reach its old rows.
 //!
-//! The step compares the states around an entry, so it covers applies, promotions, rollbacks, restores and drops alike. It runs only
-//! once the record [`LINEAGE_ENABLED`] exists, so that masters of all releases compute the same state.
+//! The step compares the states around an entry, so it covers applies, promotions, rollbacks, restores and drops alike.
 
 use crate::state::{ClusterState, differences};
 use common::ids::TableId;
 use common::schema::{FormerInputs, Table, TableKind};
-use protocol::catalog::erasure::LINEAGE_ENABLED;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Updates [`Table::former_inputs`] after any entry.
 pub(crate) fn follow(before: &ClusterState, state: &mut ClusterState) {
-    let begins = !before.records.contains_key(LINEAGE_ENABLED);
+    let begins = !before.keeps_lineage();
     let is_same = before.definitions_version == state.definitions_version && before.tables.ptr_eq(&state.tables);
-    if !state.records.contains_key(LINEAGE_ENABLED) || (is_same && !begins) {
+    if !state.keeps_lineage() || (is_same && !begins) {
         return;
     }
     let mut changed = Vec::new();

@@ -2,15 +2,9 @@
 
 use crate::state::ClusterState;
 use common::schema::Table;
-use protocol::catalog::erasure::LINEAGE_ENABLED;
 use protocol::environment::split;
 use serde::Deserialize;
 use std::time::Duration;
-
-/// Masters of release 0.3.0 treat all readers and families alike. This record shows that none of them is left.
-pub(crate) fn has_reader_ages(state: &ClusterState) -> bool {
-    state.records.contains_key(LINEAGE_ENABLED)
-}
 
 /// The age from which the definition with this `document` may miss rows or values of `input`.
 pub(crate) fn max_age_for(state: &ClusterState, document: &str, input: &Table) -> Option<Duration> {
@@ -23,7 +17,7 @@ pub(crate) fn max_age_for(state: &ClusterState, document: &str, input: &Table) -
         name: String,
         columns: Option<Vec<String>>,
     }
-    let document = serde_json::from_str::<Document>(document).ok().filter(|_| has_reader_ages(state));
+    let document = serde_json::from_str::<Document>(document).ok().filter(|_| state.keeps_lineage());
     let read = document.into_iter().flat_map(|document| document.inputs).find(|read| split(&read.name).1 == split(&input.name).1);
     input.max_age_of(read.and_then(|read| read.columns).as_deref())
 }

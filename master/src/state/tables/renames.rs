@@ -2,16 +2,15 @@
 //!
 //! These records are the edges from rows outside the catalog to their table. Those of a snapshot live as long as it does, and those of
 //! a table backup for good, because Stele never learns that one is deleted. Only the other records are evicted. Cluster backups and
-//! the table backups of release 0.3.0 use those, and a restore is refused if it may lack one.
+//! table backups without such an edge use those, and a restore is refused if it may lack one.
 
 use crate::state::{ClusterState, TableOperation};
 use common::ids::TableId;
 use common::schema::{CopySource, Table};
 use common::time::Micros;
-use protocol::catalog::erasure::LINEAGE_ENABLED;
 use protocol::catalog::{Record, RecordWrite};
 use protocol::environment;
-use protocol::environment::undo::{DroppedOrigin, ENABLED};
+use protocol::environment::undo::DroppedOrigin;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -54,8 +53,7 @@ fn store(state: &mut ClusterState, key: String, successor: &Successor, written_a
 
 /// Records the edges from a new table backup to its table, origins and sources. One that is known only by name has the id 0.
 pub(super) fn note_backup(state: &mut ClusterState, table: &Table, at: Micros) {
-    // Masters of an earlier release keep no such record, and replicas must not diverge.
-    if !state.records.contains_key(LINEAGE_ENABLED) {
+    if !state.keeps_lineage() {
         return;
     }
     let named = |name: &String| {
@@ -79,8 +77,7 @@ pub(super) fn note_backup(state: &mut ClusterState, table: &Table, at: Micros) {
 
 /// Records that a table of production continues under another id or name.
 pub(crate) fn remember(state: &mut ClusterState, (old_id, old_name): (TableId, &str), (id, name): (TableId, &str), at: Micros) {
-    // Masters of an earlier release keep no such record, and replicas must not diverge.
-    if !environment::of(old_name).is_empty() || !state.records.contains_key(ENABLED) {
+    if !environment::of(old_name).is_empty() || !state.keeps_undo() {
         return;
     }
     super::lineage::follow(state, old_id, id, name);
@@ -108,8 +105,7 @@ pub(super) fn resolve(state: &ClusterState, id: TableId, name: &str) -> (TableId
 /// The keys of the renames and drops that protect the rows of a table, a snapshot or a table backup. No limit evicts them.
 pub(super) fn pinned(state: &ClusterState) -> BTreeSet<String> {
     let mut keys = BTreeSet::new();
-    // Masters of an earlier release evict any record, and replicas must not diverge.
-    if !state.records.contains_key(LINEAGE_ENABLED) {
+    if !state.keeps_lineage() {
         return keys;
     }
     let snapshots = || state.snapshots.values().map(|snapshot| &snapshot.table);
@@ -134,7 +130,7 @@ pub(super) fn pinned(state: &ClusterState) -> BTreeSet<String> {
 
 /// Forgets the record of a rename or a drop, and notes that earlier backups may have needed it.
 pub(super) fn evict(state: &mut ClusterState, key: &str) {
-    let Some(record) = state.records.remove(key).filter(|_| state.records.contains_key(LINEAGE_ENABLED)) else { return };
+    let Some(record) = state.records.remove(key).filter(|_| state.keeps_lineage()) else { return };
     if state.records.get(HORIZON).is_none_or(|horizon| horizon.written_at < record.written_at) {
         state.records.insert(HORIZON.to_owned(), Record { key: HORIZON.to_owned(), version: state.version + 1, ..record });
     }
@@ -177,7 +173,7 @@ pub(crate) fn pass_on(state: &mut ClusterState, old: &str, new: &str) {
         }
         state.copies.insert(id, procedure);
     }
-    let snapshots = state.snapshots.iter().filter(|(_, snapshot)| follows(&snapshot.table) && state.records.contains_key(LINEAGE_ENABLED));
+    let snapshots = state.snapshots.iter().filter(|(_, snapshot)| follows(&snapshot.table) && state.keeps_lineage());
     for (id, mut snapshot) in snapshots.map(|(id, snapshot)| (*id, snapshot.clone())).collect::<Vec<_>>() {
         Arc::make_mut(&mut Arc::make_mut(&mut snapshot).table).origins.push(new.to_owned());
         state.snapshots.insert(id, snapshot);
@@ -189,7 +185,7 @@ pub(crate) fn pass_on(state: &mut ClusterState, old: &str, new: &str) {
 /// That name comes first, because another table may have taken the old one.
 pub(super) fn follow(state: &ClusterState, source: &Table, mut copy: Table) -> Table {
     let (id, name) = resolve(state, source.id, &source.name);
-    let present = state.tables.get(&id).filter(|table| table.name == name && state.records.contains_key(ENABLED));
+    let present = state.tables.get(&id).filter(|table| table.name == name && state.keeps_undo());
     let later: Vec<_> = present.iter().flat_map(|table| &table.origins).filter(|origin| !copy.origins.contains(origin)).cloned().collect();
     copy.origins.extend(later);
     copy.origins.retain(|origin| *origin != name);

@@ -9,7 +9,6 @@ use common::ids::TableId;
 use common::schema::{Resolution, SampleExpiry, Table, TableKind};
 use common::time::Micros;
 use common::{Error, Result};
-use protocol::catalog::SSTABLE_V5;
 use protocol::environment::undo;
 use protocol::rpc::master::{ExpiryStep, Publish};
 use std::sync::Arc;
@@ -88,8 +87,7 @@ pub(crate) fn follow_command(before: &ClusterState, state: &mut ClusterState, at
             continue;
         }
         follow_rollups(before, state, table, at)?;
-        // A master of release 0.2.0 would not note these, and none is left once one of the records exists.
-        if was != Some(table) && [undo::ENABLED, SSTABLE_V5].iter().any(|record| state.records.contains_key(*record)) {
+        if was != Some(table) && state.keeps_metrics_settings() {
             state.tables.insert(table.id, Arc::new(with_history_of_settings(before, table, at)));
         }
     }

@@ -212,8 +212,7 @@ pub(crate) fn table_dropped(state: &mut ClusterState, table: TableId, at: Micros
     let until = at.after(Duration::from_secs(every.saturating_mul(keep)));
     let of_schedule = state.snapshots.iter().filter(|(_, s)| s.table.id == table && s.why == WHY_SCHEDULE);
     let mut expiring: Vec<_> = of_schedule.map(|(id, snapshot)| (*id, snapshot.stage)).collect();
-    // Masters of an earlier release expire all of them, and replicas must not diverge.
-    let is_enabled = state.records.contains_key(protocol::environment::undo::ENABLED);
+    let is_enabled = state.keeps_undo();
     if let Some(newest) = expiring.iter().rposition(|(_, stage)| is_enabled && *stage == SnapshotStage::Ready) {
         expiring.remove(newest);
     }

@@ -1,7 +1,6 @@
 //! Subject declarations: a command that changes one also changes the table's copies, and has the erasure ledger applied.
 //!
-//! The step compares the states before and after a command, so it covers every command that can declare a subject. It runs only
-//! once the record [`ENABLED`] exists, so that masters of all releases compute the same state.
+//! The step compares the states before and after a command, so it covers every command that can declare a subject.
 
 use super::{dropped_origins, lineage, readers, renames};
 use crate::state::{ClusterState, differences, records};
@@ -10,8 +9,8 @@ use common::schema::{CopySource, SubjectSpec, Table, TableKind, TableSpec};
 use common::time::Micros;
 use common::{Error, Result};
 use protocol::catalog::RecordWrite;
-use protocol::catalog::erasure::{LINEAGE_ENABLED, UNCHECKED};
-use protocol::environment::{self, undo::ENABLED};
+use protocol::catalog::erasure::UNCHECKED;
+use protocol::environment::{self};
 use std::sync::Arc;
 
 /// How often a declaration passes from copies to their copies. Receipts list those that it has not reached.
@@ -19,12 +18,12 @@ const MAX_ROUNDS: usize = 32;
 
 /// Follows the declarations that a command has changed.
 pub(crate) fn follow_command(before: &ClusterState, state: &mut ClusterState, at: Micros) -> Result<()> {
-    if !before.records.contains_key(ENABLED) || before.tables.ptr_eq(&state.tables) {
+    if !before.keeps_undo() || before.tables.ptr_eq(&state.tables) {
         return Ok(());
     }
     let mut earlier = before.clone();
     // A SQL copy of a clone knows only that clone by its id.
-    for _ in 0..if state.records.contains_key(LINEAGE_ENABLED) { MAX_ROUNDS } else { 1 } {
+    for _ in 0..if state.keeps_lineage() { MAX_ROUNDS } else { 1 } {
         if earlier.tables.ptr_eq(&state.tables) {
             break;
         }
@@ -88,7 +87,7 @@ fn declared(state: &mut ClusterState, old: Option<&Arc<Table>>, table: &Table, a
 /// Gives a new opt-out to the copies that have none of their own. The plan names those whose readers must be compiled again for it.
 fn pass_on_opt_out(state: &mut ClusterState, old: &Table, table: &Table) {
     let opt_out = |table: &Table| table.spec.subject.as_ref().and_then(|subject| Some((subject.opt_out.clone()?, subject.exempt.clone())));
-    if opt_out(table).is_none() || opt_out(table) == opt_out(old) || !state.records.contains_key(LINEAGE_ENABLED) {
+    if opt_out(table).is_none() || opt_out(table) == opt_out(old) || !state.keeps_lineage() {
         return;
     }
     let follows = |copy: &Table| (opt_out(copy).is_none() || opt_out(copy) == opt_out(old)) && readers::check_unread(state, copy).is_ok();
@@ -143,8 +142,7 @@ pub(crate) fn request_check(state: &mut ClusterState, table: TableId, at: Micros
 ///
 /// A backup or snapshot may be older than the declaration, or than a correction of it.
 pub(crate) fn of_origin(state: &ClusterState, copy: &Table, restored: bool) -> Option<Box<SubjectSpec>> {
-    // In release 0.2.0, a copy under its original name is its own origin.
-    let is_other = |origin: &&Arc<Table>| origin.id != copy.id || !state.records.contains_key(ENABLED);
+    let is_other = |origin: &&Arc<Table>| origin.id != copy.id || !state.keeps_undo();
     let current = |name: &str| state.table_named(name).filter(is_other).filter(|origin| origin.spec.subject.is_some());
     let remembered = |name: &str| {
         let dropped = dropped_origins::remembered(state, name);

@@ -18,7 +18,6 @@ use common::ids::{ProcedureId, TableId};
 use common::schema::{Table, TableKind, TableSpec};
 use common::time::Micros;
 use common::{Error, Result};
-use protocol::catalog::erasure::LINEAGE_ENABLED;
 use protocol::environment;
 use protocol::rpc::master::{BackupContents, SnapshotPartView, SnapshotStage, TableSource};
 use std::collections::BTreeSet;
@@ -105,7 +104,7 @@ pub(crate) fn clone_table(
     if step == TableStep::Copying {
         choose_tablets(state, id);
         warn_of_snapshot(state, id, snapshot, source);
-        let lost = subjects::lost_column(state, &shape).filter(|_| state.records.contains_key(LINEAGE_ENABLED));
+        let lost = subjects::lost_column(state, &shape).filter(|_| state.keeps_lineage());
         if let Some(lost) = lost.as_ref().filter(|_| !unprotected && shape.kind == TableKind::Raw && state.has_erasures_for(&shape)) {
             let remedy = format!("to restore {source} anyway, run `stele admin restore` with --allow-unprotected");
             return Err(Error::refused(format!("cannot protect '{name}': {lost}; {remedy}")));
@@ -128,8 +127,7 @@ pub(crate) fn backup_table(state: &mut ClusterState, source: &TableSource, locat
         return if same { Ok(id) } else { Err(other) };
     }
     let ((id, snapshot, shape), definition) = match source {
-        // Masters of an earlier release refuse derived and system tables, and replicas must not diverge.
-        TableSource::Table { table } if state.records.contains_key(environment::undo::ENABLED) => {
+        TableSource::Table { table } if state.keeps_undo() => {
             let (shape, definition) = state.backed_up_table(table)?;
             (own_snapshot(state, shape, at), definition)
         }
@@ -173,7 +171,7 @@ pub(crate) fn restore_table(
         Some(definition) => check_derived_copy(state, &table, &contents.table, &definition.inputs)?,
         None => check_copy(state, &table)?,
     }
-    if (contents.selection.is_some() || state.records.contains_key(LINEAGE_ENABLED)) && !table.imported_erasures.is_empty() {
+    if (contents.selection.is_some() || state.keeps_lineage()) && !table.imported_erasures.is_empty() {
         subjects::check_subject_column(state, &table)?;
     }
     sequences::install(state, staged, table.id);
@@ -372,7 +370,7 @@ pub(crate) fn done(state: &mut ClusterState, id: ProcedureId, at: Micros) {
     }
     // Another cluster may have given the same id to the table that a backup was taken from.
     if let TableOperation::Restore { table, .. } = &p.what
-        && state.records.contains_key(environment::undo::ENABLED)
+        && state.keeps_undo()
     {
         crate::state::model::history::fork_table(state, table.id, at);
     }

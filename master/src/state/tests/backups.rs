@@ -27,7 +27,7 @@ enum Disposition {
 }
 
 /// A record of each namespace, and of each part of a namespace that has its own disposition.
-const RECORDS: [(&str, Disposition); 34] = [
+const RECORDS: [(&str, Disposition); 35] = [
     ("access/policy", Disposition::Restored),
     ("auth/quota/ann", Disposition::Newest),
     ("auth/token/1", Disposition::Newest),
@@ -35,6 +35,7 @@ const RECORDS: [(&str, Disposition); 34] = [
     ("backup/failure", Disposition::Reset),
     ("backup/repository/r", Disposition::Reset),
     ("backup/schedule", Disposition::Changed),
+    ("cluster/version", Disposition::Restored),
     ("connector-control/source/shop", Disposition::Changed),
     ("connectors/source/shop", Disposition::Changed),
     ("dropped/9", Disposition::Restored),

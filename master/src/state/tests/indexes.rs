@@ -55,7 +55,7 @@ impl Cluster {
 /// `raw.a` with one built index.
 fn declared() -> (Cluster, TableId) {
     let mut c = Cluster::default();
-    c.command(Command::write_records(vec![RecordWrite::put(undo::ENABLED, &true).unwrap()])).unwrap();
+    c.command(Command::write_records(vec![RecordWrite::put(crate::state::log_rules::UNDO, &true).unwrap()])).unwrap();
     c.command(Command::CreateTable { spec: indexed("raw.a", &["at"]) }).unwrap();
     let index = c.indexes()[0];
     assert_eq!(catalog(&c.state).indexes_of(c.id("raw.a")).count(), 0);

@@ -284,7 +284,7 @@ fn a_schedule_takes_and_keeps_as_many_as_it_says() {
 }
 
 fn enable_undo(c: &mut Cluster) {
-    let enabled = protocol::catalog::RecordWrite::put(protocol::environment::undo::ENABLED, &true).unwrap();
+    let enabled = protocol::catalog::RecordWrite::put(crate::state::log_rules::UNDO, &true).unwrap();
     c.command(Command::write_records(vec![enabled])).unwrap();
 }
 
@@ -376,8 +376,9 @@ fn only_raw_tables_are_snapshotted() {
 
 #[test]
 fn the_tags_of_a_dropped_table_last_as_long_as_its_snapshot() {
-    use protocol::catalog::{RecordWrite, erasure::LINEAGE_ENABLED};
-    use protocol::environment::undo::{DroppedOrigin, ENABLED};
+    use crate::state::log_rules::{LINEAGE, UNDO};
+    use protocol::catalog::RecordWrite;
+    use protocol::environment::undo::DroppedOrigin;
     let tag_and_purge = |c: &mut Cluster, name: &str| {
         let mut spec = c.state.table_named(name).unwrap().spec.clone();
         spec.notes.entry("user".into()).or_default().tags.push("personal".into());
@@ -386,7 +387,7 @@ fn the_tags_of_a_dropped_table_last_as_long_as_its_snapshot() {
         crate::state::tables::ddl::remove(&mut c.state, id, Micros(c.at));
     };
     let (mut c, _) = served();
-    c.command(Command::write_records([ENABLED, LINEAGE_ENABLED].map(|key| RecordWrite::put(key, &true).unwrap()).into())).unwrap();
+    c.command(Command::write_records([UNDO, LINEAGE].map(|key| RecordWrite::put(key, &true).unwrap()).into())).unwrap();
     snapshot(&mut c, "s");
     tag_and_purge(&mut c, "raw.a");
     c.raw("raw.b");

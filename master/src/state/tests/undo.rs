@@ -7,7 +7,7 @@ use protocol::rpc::master::{UNDO_TTL, UndoCommand};
 
 fn enabled() -> Cluster {
     let mut c = chain();
-    c.command(Command::write_records(vec![RecordWrite::put(undo::ENABLED, &true).unwrap()])).unwrap();
+    c.command(Command::write_records(vec![RecordWrite::put(crate::state::log_rules::UNDO, &true).unwrap()])).unwrap();
     c
 }
 

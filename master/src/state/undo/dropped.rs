@@ -14,7 +14,7 @@ use common::version::RangeSet;
 use common::{Error, Result};
 use protocol::catalog::Record;
 use protocol::catalog::table_state::freshness_key;
-use protocol::environment::undo::{ENABLED, dropped_environment};
+use protocol::environment::undo::dropped_environment;
 use protocol::environment::{self, name_in};
 use protocol::rpc::master::{Command, TableSource, UNDO_TTL, UndoCommand};
 use std::sync::Arc;
@@ -27,7 +27,7 @@ const MAX_DROPPED: usize = 1_000;
 /// # Errors
 /// As [`ddl::drop_raw`].
 pub(crate) fn drop_table(state: &mut ClusterState, name: &str, at: Micros) -> Result<()> {
-    if !state.records.contains_key(ENABLED) || !environment::of(name).is_empty() {
+    if !state.keeps_undo() || !environment::of(name).is_empty() {
         return ddl::drop_raw(state, name, at);
     }
     let table = ddl::droppable(state, name)?;

@@ -1,6 +1,5 @@
 //! Grace periods: gives each table whose retention a command has changed its new [`Grace`](common::schema::Grace).
 
-use crate::state::tables::reader_ages::has_reader_ages;
 use crate::state::{ClusterState, DerivedState, differences};
 use common::ids::TableId;
 use common::schema::{Table, TableKind};
@@ -16,7 +15,7 @@ pub(super) fn follow_tables(before: &ClusterState, state: &mut ClusterState, at:
         state.tables.insert(new.id, Arc::new(new.succeeding(&old, at)));
         let age = |table: &Table| table.max_age().unwrap_or(Duration::MAX);
         if old.grace_at(at).is_some() && age(&old) < age(&new) {
-            refresh_readers(state, new.id, new.max_age().is_some() && has_reader_ages(before));
+            refresh_readers(state, new.id, new.max_age().is_some() && before.keeps_lineage());
         }
     }
 }

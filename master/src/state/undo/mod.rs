@@ -6,8 +6,7 @@
 //! - `grace` begins and ends the grace periods of shortened retentions.
 //! - `journal` records what a change to production did, and restores the specs of raw tables for a rollback.
 //!
-//! The last two compare the states before and after a command. They run only once the record [`ENABLED`] exists, so that all releases
-//! compute the same state from earlier entries.
+//! The last two compare the states before and after a command.
 
 pub(super) mod dropped;
 mod grace;
@@ -20,7 +19,6 @@ use common::Result;
 use common::time::Micros;
 pub(super) use grace::end as end_grace;
 pub(super) use journal::{forget, restore_sources};
-use protocol::environment::undo::ENABLED;
 use protocol::rpc::master::{Command, Maintenance};
 
 /// Follows a command that has turned `before` into `state`.
@@ -28,7 +26,7 @@ use protocol::rpc::master::{Command, Maintenance};
 /// # Errors
 /// `Internal` if an undo record cannot be encoded.
 pub(super) fn follow_command(before: &ClusterState, state: &mut ClusterState, command: &Command, at: Micros) -> Result<()> {
-    if !before.records.contains_key(ENABLED) {
+    if !before.keeps_undo() {
         return Ok(());
     }
     grace::follow_tables(before, state, at);

@@ -162,11 +162,7 @@ impl Transaction {
             let table = self.sent.tables.get(&row.0).ok_or_else(|| Error::internal("a conflict names a table that was not written"))?;
             return Err(if updated.contains(&row) { conflict(table) } else { duplicate_key(table, &row.1) });
         }
-        let is_by_row = std::mem::take(&mut self.progress.has_met_old_server);
-        if is_by_row && self.sent.rows + truncations > 1 {
-            self.warnings.insert("the rows were written one by one: commits are atomic once all servers are upgraded".to_owned());
-        }
-        if commits || is_by_row {
+        if commits {
             WRITTEN_ROWS.inc_by(self.sent.rows as u64);
             self.progress.rows = before + std::mem::take(&mut self.sent).rows;
             self.progress.definitions += truncations;

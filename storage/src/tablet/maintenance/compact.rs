@@ -8,7 +8,7 @@ use super::merge::{forget, range_deletes};
 use crate::compaction::{
     AGE_SLACK, Choice, MergePlan, Names, PickerInput, SnapshotList, Strategy, Target, beside_base, months_until, purge_step,
 };
-use crate::format::{Manifest, Slice, SliceKey, SstableName, SstableRef, SstableVersion};
+use crate::format::{Manifest, Slice, SliceKey, SstableName, SstableRef};
 use crate::metrics::COMPACTION_SECONDS;
 use crate::range_delete::RangeDelete;
 use crate::slice::Slicer;
@@ -219,11 +219,9 @@ impl Inner {
         strategy
     }
 
-    /// Release 0.2.0 reads roll-ups only as rows. A table that was restored from a newer cluster has series already.
+    /// Whether the tablet stores roll-ups, whose rows become series.
     pub(crate) fn converts_rollups(&self) -> bool {
-        let state = self.state();
-        let has_pages = || state.sstables.iter().any(|file| file.entry().slice.has_rollup_pages());
-        state.known.is_rollup && (self.shared.config.sstable_version.get() >= SstableVersion::V5 || has_pages())
+        self.state().known.is_rollup
     }
 
     /// What has to stay readable.

@@ -100,10 +100,7 @@ async fn a_long_wal_is_released_when_an_old_server_joins() {
     for at in 0..64 {
         write_all(&tablets[0], vec![event(&table, 0, at)]).await;
     }
-    for may_grow in [true, false] {
-        engine.set_wal_growth(may_grow);
-        sleep(Duration::from_secs(5)).await;
-        let needed = engine.log_position() - engine.procedures().manifest(tablets[0].id()).await.unwrap().log_from;
-        assert_eq!(needed > 16, may_grow, "{needed} objects");
-    }
+    sleep(Duration::from_secs(5)).await;
+    let needed = engine.log_position() - engine.procedures().manifest(tablets[0].id()).await.unwrap().log_from;
+    assert!(needed > 16, "{needed} objects");
 }

@@ -55,7 +55,7 @@ async fn a_users_rows_take_two_round_trips_after_a_restart_and_one_with_the_inde
 async fn files_without_a_wide_page_index_take_no_more_round_trips() {
     let version_4 = |config: &mut crate::EngineConfig| {
         configure(config);
-        config.sstable_version.set(SstableVersion::V4);
+        config.sstable_version = SstableVersion::V4;
     };
     round_trips_of_a_user(version_4, false).await;
 }

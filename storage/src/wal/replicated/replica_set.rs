@@ -161,7 +161,7 @@ impl ReplicaSet {
 
     /// Switches to the wanted set for the entries after `last_entry`. Returns the kind of the object that ends with that entry.
     pub(super) fn cut(&mut self, last_entry: u64) -> ObjectKind {
-        // Earlier releases can read a WAL that has never had a replica.
+        // A WAL that has never had a replica has plain objects.
         if self.next_session == 1 {
             return ObjectKind::Records;
         }

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const MAGIC: Magic = *b"STLE";
 const FORMAT: u16 = 1;
 const MARKER_PREFIX: &str = "end-";
-/// It tells a session that has lost its end marker from one of release 0.3.0, even if the file is empty.
+/// It tells a session that has lost its end marker from one of the format without markers, even if the file is empty.
 const SUFFIX: &str = ".v2";
 
 /// The session and the `after` in a file's name. An end marker has no `after`.
@@ -38,7 +38,7 @@ pub(super) struct Session {
     /// The `after` of each file.
     files: BTreeSet<u64>,
     has_marker: bool,
-    /// Whether release 0.3.0 has written it, without an end marker and without [`SUFFIX`].
+    /// Whether it is of the first format, without an end marker and without [`SUFFIX`].
     is_legacy: bool,
     /// Whether an earlier process has written it.
     pub(super) is_reopened: bool,

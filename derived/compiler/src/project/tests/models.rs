@@ -56,7 +56,7 @@ fn analysis_sees_through_views() {
     assert!(totals.inputs[0].reach.is_bounded(), "{}", totals.inputs[0].why);
     assert_eq!(totals.columns[1].from.iter().map(ToString::to_string).collect::<Vec<_>>(), ["raw.events.cents"]);
     let view = artifact(&[STAGED], "a.staged");
-    assert!(view.strategy == Strategy::View && view.spec.is_view() && view.spec.newer_feature().is_some());
+    assert!(view.strategy == Strategy::View && view.spec.is_view());
     assert_eq!(Artifact::from_document(&view.to_document().unwrap()).unwrap(), view);
 }
 

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// Ends the `schema` parameter of a columnar load. A gateway of an earlier release then answers 409, as for another schema.
+/// Ends the `schema` parameter of a columnar load.
 const COLUMNAR_SUFFIX: &str = ".columnar";
 
 /// What a client needs to encode the rows of a table.
@@ -34,7 +34,7 @@ pub struct PackedLayout {
     pub format: u8,
     /// The table, with the ids of its families and columns.
     pub table: Arc<Table>,
-    /// The size of the columnar loads that the gateway wants. 0 if it takes none, as in earlier releases.
+    /// The size of the columnar loads that the gateway wants. 0 if it takes none.
     #[serde(default)]
     pub load_bytes: usize,
 }

@@ -35,13 +35,8 @@ pub async fn dead_servers(cluster: &Cluster) -> Result<Vec<ServerView>> {
 
 /// Broken links and wrong clocks.
 pub async fn faults(cluster: &Cluster) -> Result<Vec<Fault>> {
-    match ask(cluster, TelemetryRequest::Faults).await {
-        Ok(TelemetryReply::Faults { faults }) => Ok(faults),
-        Ok(_) => Err(wrong_reply("faults")),
-        // A leader of release 0.2.0 does not know the request.
-        Err(e) if e.kind == ErrorKind::InvalidArgument => Ok(Vec::new()),
-        Err(e) => Err(e),
-    }
+    let TelemetryReply::Faults { faults } = ask(cluster, TelemetryRequest::Faults).await? else { return Err(wrong_reply("faults")) };
+    Ok(faults)
 }
 
 /// Running and recently finished procedures, oldest first.

@@ -72,7 +72,7 @@ pub struct State {
     /// Whether it takes bulk loads, which a server of an earlier release ignores.
     pub takes_loads: bool,
     /// The number of combined writes. While it is `None`, the server rejects them, as one of an earlier release does.
-    pub combined_writes: Option<usize>,
+    pub combined_writes: usize,
     /// The load fence of each tablet. It declines a load that was checked at a lower catalog version.
     pub load_fences: BTreeMap<u64, u64>,
     /// The seq of each scan.
@@ -169,7 +169,7 @@ impl Tablets for Fake {
     type ChangesStream = BoxStream<'static, Result<ArrowChunk, Status>>;
 
     async fn write_tablets(&self, request: Request<WriteTabletsRequest>) -> Answer<WriteTabletsResponse> {
-        *self.state.lock().combined_writes.as_mut().ok_or_else(|| Status::unimplemented("write_tablets"))? += 1;
+        self.state.lock().combined_writes += 1;
         let mut outcomes = Vec::new();
         for write in request.into_inner().writes {
             outcomes.push(match self.write(Request::new(write)).await {
@@ -181,12 +181,15 @@ impl Tablets for Fake {
         Ok(Response::new(WriteTabletsResponse { outcomes }))
     }
 
-    async fn write(&self, request: Request<WriteRequest>) -> Answer<WriteResponse> {
+    async fn write(&self, mut request: Request<WriteRequest>) -> Answer<WriteResponse> {
         self.commit().await;
         if let WriteRequest { target: Some(target), load_fence: version @ 1.., .. } = request.get_ref() {
             self.state.lock().load_fences.insert(target.tablet, *version);
         }
-        // As release 0.1.0 does, it ignores packed rows.
+        if !request.get_ref().packed.is_empty() {
+            let rows = common::row::packed::PackedRows::decode(&request.get_ref().packed).unwrap().mutations();
+            request.get_mut().rows = rows.into_iter().map(Into::into).collect();
+        }
         let is_load = !request.get_ref().columnar.is_empty() && self.state.lock().takes_loads;
         if request.get_ref().rows.is_empty() && !is_load {
             return Ok(Response::new(WriteResponse::default()));

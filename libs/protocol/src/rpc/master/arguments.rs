@@ -39,7 +39,7 @@ pub struct WatchRequest {
     /// Only the part of the catalog that this derived table depends on: itself and all that it reads, however far up.
     #[serde(default)]
     pub only: Option<String>,
-    /// Asks for an empty change each time the leader confirms its leadership while the catalog is unchanged.
+    /// Always set. Without it, a master of RPC version 2 would send no empty changes while the catalog is unchanged.
     #[serde(default)]
     pub keepalive: bool,
 }

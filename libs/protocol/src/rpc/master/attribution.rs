@@ -1,29 +1,8 @@
-//! Command attribution: which commands `system.changes` records, and how their authors travel to the leader.
-//!
-//! An author usually travels in [`Command::By`]. The leader handles backups, restores and the removal of masters outside the state
-//! machine, and release 0.1.0 does not recognize them inside `By`. Their author is sent as the extra member `by`, which that release
-//! ignores.
+//! What a command carries: its author, whether `system.changes` records it, and the specs that it declares.
 
-use super::Command;
+use super::{Command, TableAdminCommand};
 use crate::catalog::Author;
-use crate::rpc::Json;
-use common::Result;
-use serde::{Deserialize, Serialize};
-
-/// A command with its author as an extra member.
-#[derive(Serialize)]
-struct Attributed<'a> {
-    #[serde(flatten)]
-    command: &'a Command,
-    by: &'a Author,
-}
-
-/// The extra member of [`Attributed`].
-#[derive(Deserialize)]
-struct Attribution {
-    #[serde(default)]
-    by: Option<Author>,
-}
+use common::schema::TableSpec;
 
 impl Command {
     /// This command with its author.
@@ -71,64 +50,18 @@ impl Command {
         )
     }
 
-    /// Encodes the command as the request of `Submit`.
-    ///
-    /// # Errors
-    /// `Internal` if it has no JSON form.
-    pub fn to_request(&self) -> Result<Json> {
+    /// The specs that it declares.
+    pub fn declared_specs(&mut self) -> Vec<&mut TableSpec> {
         match self {
-            Self::By { author, what, .. } if what.is_sent_unwrapped() => Json::of(&Attributed { command: what, by: author }),
-            _ => Json::of(self),
+            Self::CreateTable { spec } | Self::ChangeTable { spec } | Self::CreateSeed { spec, .. } => vec![spec],
+            Self::ApplyDefinitions { sources, put, .. } => sources.iter_mut().chain(put.iter_mut().map(|put| &mut put.spec)).collect(),
+            Self::By { what, .. } | Self::WriteRecords { with: Some(what), .. } => what.declared_specs(),
+            Self::TableAdmin { action: TableAdminCommand::Create { spec, .. } } => vec![spec.as_mut()],
+            Self::TableAdmin { action: TableAdminCommand::Alter(alteration) } => vec![&mut alteration.spec],
+            Self::TableAdmin { action: TableAdminCommand::Ddl(ddl) } => {
+                ddl.create.iter_mut().chain(&mut ddl.change).chain(ddl.put.iter_mut().map(|put| &mut put.spec)).collect()
+            }
+            _ => Vec::new(),
         }
-    }
-
-    /// Decodes the request of `Submit`.
-    ///
-    /// # Errors
-    /// `InvalidArgument` if it is not a command.
-    pub fn from_request(request: &Json) -> Result<Self> {
-        let command: Self = request.parse()?;
-        let author = if command.is_sent_unwrapped() { request.parse::<Attribution>()?.by } else { None };
-        Ok(match author {
-            Some(author) => command.by(author),
-            None => command,
-        })
-    }
-
-    fn is_sent_unwrapped(&self) -> bool {
-        matches!(self, Self::BackupTable { .. } | Self::RestoreTable { .. } | Self::RemoveMaster { .. })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::rpc::master::TableSource;
-
-    fn ann() -> Author {
-        Author { who: "ann".into(), ..Author::default() }
-    }
-
-    #[test]
-    fn commands_that_the_leader_handles_itself_stay_plain_for_an_older_master() {
-        for plain in [
-            Command::RemoveMaster { node: 3 },
-            Command::BackupTable { source: TableSource::Table { table: "raw.a".into() }, location: "file:///b".into() },
-            Command::RestoreTable { location: "file:///b".into(), name: "raw.a".into(), contents: None, allow_unprotected: false },
-        ] {
-            let attributed = plain.clone().by(ann());
-            let request = attributed.to_request().unwrap();
-            assert_eq!(request.parse::<Command>().unwrap(), plain);
-            assert_eq!(Command::from_request(&request).unwrap(), attributed);
-            assert_eq!(Command::from_request(&plain.to_request().unwrap()).unwrap(), plain);
-        }
-    }
-
-    #[test]
-    fn other_commands_are_wrapped() {
-        let attributed = Command::DropTable { name: "raw.a".into() }.by(ann());
-        let request = attributed.to_request().unwrap();
-        assert_eq!(request.parse::<Command>().unwrap(), attributed);
-        assert_eq!(Command::from_request(&request).unwrap(), attributed);
     }
 }

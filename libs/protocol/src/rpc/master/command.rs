@@ -122,9 +122,9 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         cut: Option<CutId>,
     },
-    /// Advances the cuts. Needs log format 7.
+    /// Advances the cuts.
     Cuts(Box<Proposal>),
-    /// Creates `system.commits`, if all servers take part in transactions. The log gets a record instead of this command.
+    /// Creates `system.commits`. The log gets a record instead of this command.
     EnableCommits,
     /// Tells that these claims live. Not a Raft entry; a claim that is not kept for its TTL is ended by one.
     KeepClaims {
@@ -199,8 +199,7 @@ pub enum Command {
         author: Author,
         /// Not again one of these.
         what: Box<Self>,
-        /// Whether administrative commands are recorded too, and records get a `detail`. The leader sets it once all masters read log
-        /// format 2, and ignores a client's value. Entries of earlier releases lack it, and so replay unchanged.
+        /// Whether administrative commands are recorded too, and records get a `detail`. The leader sets it, and ignores a client's value.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         audited: bool,
     },
@@ -227,7 +226,7 @@ pub enum Command {
     RegisterServer,
     /// Reads the catalog once.
     GetCatalog {
-        /// Asks for `Done`, which has only the version. An earlier master sends the catalog all the same.
+        /// Asks for `Done`, which has only the version.
         #[serde(default)]
         version_only: bool,
     },
@@ -393,7 +392,7 @@ pub enum Command {
     },
     /// Sends or queries telemetry. It is never committed.
     Telemetry(TelemetryRequest),
-    /// Begins a flush or major compaction, or names the running one that an identical request has begun. Needs log format 2.
+    /// Begins a flush or major compaction, or names the running one that an identical request has begun.
     Maintain {
         /// `dataset.name` of a raw, derived or system table.
         table: String,
@@ -403,7 +402,7 @@ pub enum Command {
         /// The work for each tablet.
         work: Maintenance,
     },
-    /// Writes replicated records, all or none. Needs log format 3.
+    /// Writes replicated records, all or none.
     WriteRecords {
         /// The writes, in order.
         writes: Vec<RecordWrite>,
@@ -419,16 +418,16 @@ pub enum Command {
         /// The table.
         table: TableId,
     },
-    /// Seals or expires the old samples of a metrics table. Needs log format 5.
+    /// Seals or expires the old samples of a metrics table.
     ExpireSamples(ExpiryStep),
     /// Reads what holds data outside the catalog's tables and the named snapshots.
     ListLeftovers,
-    /// Changes a table or a backup for the Bigtable admin API. Needs log format 4.
+    /// Changes a table or a backup for the Bigtable admin API.
     TableAdmin {
         /// The change.
         action: TableAdminCommand,
     },
-    /// Ends the [grace period](common::schema::Grace) of a table, so that its hidden data can be removed. Needs log format 6.
+    /// Ends the [grace period](common::schema::Grace) of a table, so that its hidden data can be removed.
     EndGracePeriod {
         /// The table.
         table: TableId,
@@ -438,15 +437,15 @@ pub enum Command {
         /// The server.
         server: ServerId,
     },
-    /// Gives up the WAL on the volume of a dead server. Its tablets continue from their SSTables. Needs log format 6.
+    /// Gives up the WAL on the volume of a dead server. Its tablets continue from their SSTables.
     AbandonWal {
         /// The server.
         server: ServerId,
-        /// Tablets that also give up the [damaged](super::LostWrites::damaged) WAL of one of its incarnations. Needs log format 7.
+        /// Tablets that also give up the [damaged](super::LostWrites::damaged) WAL of one of its incarnations.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         damaged: Vec<(TabletId, Incarnation)>,
     },
-    /// Takes, schedules, verifies or deletes backups of the cluster. Needs log format 6.
+    /// Takes, schedules, verifies or deletes backups of the cluster.
     Backups {
         /// The request.
         action: super::BackupCommand,

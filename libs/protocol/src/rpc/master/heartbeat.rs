@@ -45,19 +45,19 @@ pub struct Report {
     /// Statistics for the console. Most reports have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub telemetry: Option<Box<ServerTelemetry>>,
-    /// The server's RPC version; 0 for release 0.1.0, which names none.
+    /// The server's RPC version. Masters of RPC version 2 judge a server by this and the next four fields.
     #[serde(default)]
     pub rpc_version: u32,
-    /// Whether the server reads the table setting `history` and manifests of version 6. Release 0.2.0 does not.
+    /// Always set.
     #[serde(default)]
     pub keeps_history: bool,
-    /// Whether the server obeys [`DesiredTablet::age_hold`] and the ages of a read. Release 0.3.0 does not.
+    /// Always set. The leader refuses a server without it.
     #[serde(default)]
     pub holds_ages: bool,
-    /// Whether the server knows [`Maintenance::Scrub`]. Up to release 0.2.0, it cannot decode assignments with it.
+    /// Always set.
     #[serde(default)]
     pub scrubs: bool,
-    /// The newest SSTable format that the server reads. Up to release 0.2.0 it names none, and reads version 4.
+    /// The newest SSTable format that the server reads.
     #[serde(default)]
     pub sstable_version: u16,
     /// The server's stage worker, if it has one.
@@ -174,7 +174,7 @@ pub struct Assignments {
     /// still owns a tablet, or may still receive one.
     #[serde(default)]
     pub assigning: bool,
-    /// The SSTable format to write. Masters up to release 0.2.0 name none, which stands for version 4.
+    /// The SSTable format to write. Only servers of RPC version 2 read it.
     #[serde(default)]
     pub sstable_version: u16,
     /// What the leader concludes from the reports of all processes.

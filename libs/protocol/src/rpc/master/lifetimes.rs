@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// The TTL that runners ask for. It bounds the time for which the run of a killed process blocks its windows.
 pub const SHORT_CLAIM_TTL: Duration = Timing::DEFAULT.claim_ttl;
-/// The TTL of any other claim. Runners up to release 0.2.0 renew their claims only every 5 s.
+/// The TTL of any other claim.
 pub const CLAIM_TTL: Duration = Duration::from_secs(30);
 /// An open ingest that is not kept for this long is closed.
 pub const INGEST_TTL: Duration = Timing::DEFAULT.ingest_ttl;

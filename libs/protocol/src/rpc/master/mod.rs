@@ -2,7 +2,7 @@
 //!
 //! - `command`, `arguments`, `reply`: requests to the master, and its replies.
 //! - `lifetimes`: how long claims, bulk ingests and undo data last.
-//! - `attribution`: the authors of commands.
+//! - `attribution`: the authors and the specs of commands.
 //! - `heartbeat`: tablet server reports and tablet assignments.
 //! - [`wal`]: the part of heartbeats about replicated WALs.
 //! - `admin`: tablet procedures and operator views.
@@ -44,7 +44,7 @@ pub use heartbeat::{
 };
 pub use lifetimes::{CLAIM_TTL, INGEST_TTL, SHORT_CLAIM_TTL, UNDO_TTL};
 pub use reply::{MasterNode, Reply};
-pub use reports::{FailureReport, PodReport, PodState, TableReport, report_message};
+pub use reports::{PodReport, PodState, TableReport, report_message};
 pub use retention::ExpiryStep;
 pub use runs::{Cutover, InputProgress, Publish, RunCommand};
 pub use table_admin::{DdlChange, ManagedBackup, TableAdminCommand, TableAlteration, UndoCommand};

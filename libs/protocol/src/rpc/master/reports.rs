@@ -16,9 +16,6 @@ pub fn report_message(text: &str) -> String {
 }
 
 /// An updater's sign of life, with its last run.
-///
-/// Only runners up to release 0.2.0 set and read `resumed`, `failures`, `last_ended` and `caught_up`. Later ones use the
-/// [table's state](crate::catalog::table_state).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct TableReport {
     /// The table's name, including its environment.
@@ -27,32 +24,14 @@ pub struct TableReport {
     pub table: TableId,
     /// The fingerprint of the definition that the runner ran.
     pub fingerprint: String,
-    /// [`RefreshState::resumed`](crate::catalog::RefreshState::resumed) as the runner saw it.
+    /// Always 0. Masters of RPC version 2 require this and the next field.
+    #[serde(default)]
     pub resumed: u64,
-    /// The windows whose last run failed.
-    pub failures: Vec<FailureReport>,
-    /// When the last repair and the last other run ended. `repair_interval` and `min_interval` count from these times.
-    pub last_ended: Option<(Micros, Micros)>,
-    /// For a table with a schedule, the time up to which it has computed all due work.
-    pub caught_up: Option<Micros>,
+    /// Always empty.
+    #[serde(default)]
+    pub failures: [(); 0],
     /// The last published run, without its stages. Only updaters send it.
     pub last_run: Option<RunRecord>,
-}
-
-/// Windows that have failed equally often.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FailureReport {
-    /// The windows.
-    pub windows: RangeSet,
-    /// The number of consecutive failed attempts.
-    pub attempts: u32,
-    /// When the last attempt ended.
-    pub at: Micros,
-    /// The error of the last attempt.
-    pub error: String,
-    /// The data test that failed, if that was the cause.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub test: Option<String>,
 }
 
 /// The state of one table's pod, as the controller sees it.

@@ -41,18 +41,18 @@ pub enum TableAdminCommand {
         /// The resource name of the new table.
         resource: String,
     },
-    /// Needs log format 6.
+    ///
     Undo(UndoCommand),
-    /// Replaces indexes by new ones, which are then built. Those that are gone or being replaced are skipped. Needs log format 6.
+    /// Replaces indexes by new ones, which are then built. Those that are gone or being replaced are skipped.
     RebuildIndexes {
         /// The tables that store them.
         indexes: Vec<TableId>,
         /// Whether each serves until its successor is built. Otherwise it is dropped at once.
         keep_serving: bool,
     },
-    /// Needs log format 6.
+    ///
     Ddl(Box<DdlChange>),
-    /// Replaces the lineage of a raw table. Needs log format 7.
+    /// Replaces the lineage of a raw table.
     SetLineage {
         /// The copy.
         table: TableId,
@@ -74,7 +74,7 @@ pub struct DdlChange {
     pub replace: Option<TableId>,
     /// A raw table and its new name. It may come from a loading environment.
     pub rename: Option<(TableId, String)>,
-    /// Raw tables without readers, and their new names, in order. A table can come twice. Needs log format 7.
+    /// Raw tables without readers, and their new names, in order. A table can come twice.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub swap: Vec<(TableId, String)>,
     /// Raw tables to create.

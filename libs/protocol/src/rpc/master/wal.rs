@@ -49,7 +49,7 @@ pub struct WalOrders {
     /// The WALs of silent servers, which it may soon have to replay.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub prefetch: Vec<WalId>,
-    /// Whether its WAL may grow with the number of its tablets.
+    /// Always set. Without it, a server of RPC version 2 would keep a short WAL.
     pub may_grow: bool,
 }
 

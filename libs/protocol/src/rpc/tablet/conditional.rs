@@ -18,10 +18,10 @@ pub struct ConditionalRequest {
     /// A [`Conditional`] in its envelope.
     #[prost(bytes = "bytes", tag = "3")]
     pub record: Bytes,
-    /// Further, independent writes of the same tablet. Releases up to 0.2.0 ignore them.
+    /// Further, independent writes of the same tablet.
     #[prost(message, repeated, tag = "4")]
     pub others: Vec<ConditionalRequest>,
-    /// A catalog version whose erasure ledger allows the write. Earlier releases send 0, which passes.
+    /// A catalog version whose erasure ledger allows the write. 0 always passes.
     #[prost(uint64, tag = "5")]
     pub checked_version: u64,
 }

@@ -1,4 +1,4 @@
-//! One poll of many tablets of a server. Releases up to 0.3.0 lack it.
+//! One poll of many tablets of a server.
 
 use super::{RecentCommits, Target};
 

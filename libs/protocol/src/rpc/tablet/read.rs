@@ -143,7 +143,7 @@ pub struct ReadRequest {
     /// At which version.
     #[prost(message, optional, tag = "3")]
     pub at: Option<ReadAt>,
-    /// Whether the client needs no cell timestamps, so that the server may answer with packed rows. Release 0.1.0 never does.
+    /// Whether the client needs no cell timestamps, so that the server may answer with packed rows.
     #[prost(bool, tag = "4")]
     pub accepts_packed: bool,
 }
@@ -157,13 +157,13 @@ pub struct ReadResponse {
     /// Requests to the object store that they took.
     #[prost(uint64, tag = "2")]
     pub object_requests: u64,
-    /// The seq at which they were read. Absent if the server cannot tell, and in release 0.1.0.
+    /// The seq at which they were read. Absent if the server cannot tell.
     #[prost(uint64, optional, tag = "3")]
     pub seq: Option<u64>,
     /// The rows as [`common::row::packed::PackedRows`], in place of `rows`.
     #[prost(bytes = "bytes", tag = "4")]
     pub packed: Bytes,
-    /// Microseconds of the server's CPU time that it took. Absent up to release 0.2.0, and for raw tables.
+    /// Microseconds of the server's CPU time that it took. Absent for raw tables.
     #[prost(fixed64, optional, tag = "5")]
     pub cpu_us: Option<u64>,
 }
@@ -241,16 +241,16 @@ pub struct ScanRequest {
     /// Runtime filters of joins. They are hints: a server may return rows that fail them.
     #[prost(message, repeated, tag = "20")]
     pub key_filters: Vec<KeyFilter>,
-    /// Spreads the row limit over the whole tablet: each batch is one run of consecutive rows. Release 0.1.0 returns the first rows.
+    /// Spreads the row limit over the whole tablet: each batch is one run of consecutive rows.
     #[prost(bool, tag = "21")]
     pub sample: bool,
-    /// Whether the client decodes [compact batches](common::row::compact). Servers up to release 0.2.0 send plain ones.
+    /// Whether the client decodes [compact batches](common::row::compact).
     #[prost(bool, tag = "22")]
     pub accepts_compact: bool,
-    /// A hint that only the first rows in some order are needed. Servers up to release 0.2.0 ignore it.
+    /// A hint that only the first rows in some order are needed.
     #[prost(message, optional, tag = "23")]
     pub top_n: Option<WireTopN>,
-    /// A hint that the map of undeclared attributes needs only these entries; empty: all. Servers up to release 0.2.0 ignore it.
+    /// A hint that the map of undeclared attributes needs only these entries; empty: all.
     #[prost(string, repeated, tag = "24")]
     pub attributes: Vec<String>,
 }
@@ -351,10 +351,10 @@ pub struct ArrowChunk {
     /// Set on the last chunk of each batch of an ordered scan: the scan can resume after this row key.
     #[prost(bytes = "bytes", optional, tag = "3")]
     pub resume_after: Option<Bytes>,
-    /// Microseconds of the server's CPU time that it took. Absent up to release 0.2.0.
+    /// Microseconds of the server's CPU time that it took.
     #[prost(fixed64, optional, tag = "4")]
     pub cpu_us: Option<u64>,
-    /// Rows that the tablet has examined for it, including those that failed a condition. Older servers and metrics tables report 0.
+    /// Rows that the tablet has examined for it, including those that failed a condition. Metrics tables report 0.
     #[prost(uint64, tag = "5")]
     pub rows_examined: u64,
 }
@@ -396,7 +396,7 @@ pub struct ChangedTimes {
     /// In order; at most [`Self::MAX_RANGES`].
     #[prost(message, repeated, tag = "2")]
     pub times: Vec<WireTimes>,
-    /// The estimated number of written rows in the tablet's SSTables. It is 0 unless asked for, and from an earlier release.
+    /// The estimated number of written rows in the tablet's SSTables. It is 0 unless asked for.
     #[prost(uint64, tag = "3")]
     pub rows: u64,
 }

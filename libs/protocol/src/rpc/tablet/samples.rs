@@ -15,7 +15,7 @@ pub struct WriteSamplesRequest {
     /// The active series of the table's other tablets. They count towards the series limit.
     #[prost(uint64, tag = "3")]
     pub series_elsewhere: u64,
-    /// A catalog version whose erasure ledger allows all samples. Earlier releases send 0, which passes.
+    /// A catalog version whose erasure ledger allows all samples. 0 always passes.
     #[prost(uint64, tag = "4")]
     pub checked_version: u64,
 }

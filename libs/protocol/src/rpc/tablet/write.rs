@@ -132,7 +132,7 @@ pub struct WriteRequest {
     #[prost(bytes = "bytes", tag = "5")]
     pub packed: Bytes,
     /// The batches of a bulk load, as [`common::row::columnar::ColumnarRows`], instead of `rows`. The response has one result if all rows
-    /// are stored, and none if the tablet declines them. A server of an earlier release ignores them, and so declines.
+    /// are stored, and none if the tablet declines them.
     #[prost(bytes = "bytes", repeated, tag = "6")]
     pub columnar: Vec<Bytes>,
     /// The epoch of the source that writes a captured table, or else 0.
@@ -144,7 +144,7 @@ pub struct WriteRequest {
     /// Unless 0, the tablet declines all rows with a lower `checked_version` from now on, and waits for those that it has accepted.
     #[prost(uint64, tag = "10")]
     pub load_fence: u64,
-    /// As `columnar`, but the tablet also declines if one of the rows exists. A flag would let an earlier release overwrite that row.
+    /// As `columnar`, but the tablet also declines if one of the rows exists.
     #[prost(bytes = "bytes", repeated, tag = "11")]
     pub new_columnar: Vec<Bytes>,
 }

@@ -71,7 +71,7 @@ impl CutName {
         }
         let path = self.path();
         let mut cut: StoredCut = repository.unseal(&path, repository.read(&path).await?, base, |plain| from_json(&plain)).await?;
-        state::repair_state(&mut cut.state);
+        crate::upgrade::repair_state(&mut cut.state);
         Ok(cut)
     }
 }

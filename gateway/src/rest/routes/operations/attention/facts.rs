@@ -66,9 +66,9 @@ pub struct ClosedTablet {
     pub waits_for_server: Option<ServerId>,
 }
 
-/// Whether a master answers the leader. A leader of an earlier release reports neither its term nor the silence of its followers.
+/// Whether a master answers the leader.
 pub fn is_responsive(node: &MasterNode) -> bool {
-    node.leads || node.term == 0 || node.silent_ms.is_some_and(|silent| silent <= SILENT_MS)
+    node.leads || node.silent_ms.is_some_and(|silent| silent <= SILENT_MS)
 }
 
 impl Facts {

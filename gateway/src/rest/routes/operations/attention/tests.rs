@@ -126,8 +126,6 @@ fn silent_and_lagging_masters_are_named() {
     expect(|f| f.masters = Ok(vec![master(1), master(2), silent(3)]), &[(Warning, "silent_master", "Master 3")]);
     expect(|f| f.masters = Ok(vec![master(1), silent(2)]), &[(Critical, "no_quorum", "1 of 2"), (Warning, "silent_master", "8 s")]);
     expect(|f| f.masters = Ok(vec![master(1), MasterNode { lag: 5_000, ..master(2) }]), &[(Warning, "lagging_master", "5000")]);
-    // A leader of an earlier release reports no silence.
-    expect(|f| f.masters = Ok(vec![master(1), MasterNode { term: 0, silent_ms: None, ..master(2) }]), &[]);
 }
 
 #[test]

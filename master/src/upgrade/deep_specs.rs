@@ -1,49 +1,34 @@
 //! Repair of table specs that exceed the nesting limits.
 //!
-//! Admission refuses such specs, but logs, snapshots and backups of earlier releases can contain them. They make the catalog
+//! Admission refuses such specs, but logs, snapshots and backups of release 0.1.0 can contain them. They make the catalog
 //! undecodable. A deep GC rule is replaced by an equivalent flat one. Deep `split_at` values are removed from the stored spec,
 //! which needs them only while the table's first tablets are created.
 
-use super::{ClusterState, TableOperation};
 use crate::entry::{Entry, Operation};
+use crate::state::{ClusterState, TableOperation, apply};
 use common::Result;
 use common::schema::{GcRule, MAX_GC_RULE_DEPTH, MAX_SPLIT_VALUE_DEPTH, Table, TableSpec};
 use imbl::OrdMap;
-use protocol::rpc::master::{Command, Reply, TableAdminCommand};
+use protocol::rpc::master::{Command, Reply};
 use std::sync::Arc;
 
-/// As [`super::apply`], for an entry that any release may have written.
+/// As [`apply`], for an entry that any release may have written.
 ///
 /// # Errors
 /// Those of the command.
 pub fn apply_repaired(state: &mut ClusterState, mut entry: Entry) -> Result<Reply> {
-    let Operation::Command(command) = &mut entry.what else { return super::apply(state, &entry) };
+    let Operation::Command(command) = &mut entry.what else { return apply(state, &entry) };
     repair_backup(&mut command.0);
     let mut deep_splits = false;
-    for spec in declared_specs(&mut command.0) {
+    for spec in command.0.declared_specs() {
         flatten_rules(spec);
         deep_splits |= is_too_deep(spec);
     }
-    let reply = super::apply(state, &entry);
+    let reply = apply(state, &entry);
     if deep_splits {
         repair_state(state);
     }
     reply
-}
-
-/// The specs that a command declares.
-pub fn declared_specs(command: &mut Command) -> Vec<&mut TableSpec> {
-    match command {
-        Command::CreateTable { spec } | Command::ChangeTable { spec } | Command::CreateSeed { spec, .. } => vec![spec],
-        Command::ApplyDefinitions { sources, put, .. } => sources.iter_mut().chain(put.iter_mut().map(|put| &mut put.spec)).collect(),
-        Command::By { what, .. } | Command::WriteRecords { with: Some(what), .. } => declared_specs(what),
-        Command::TableAdmin { action: TableAdminCommand::Create { spec, .. } } => vec![spec.as_mut()],
-        Command::TableAdmin { action: TableAdminCommand::Alter(alteration) } => vec![&mut alteration.spec],
-        Command::TableAdmin { action: TableAdminCommand::Ddl(ddl) } => {
-            ddl.create.iter_mut().chain(&mut ddl.change).chain(ddl.put.iter_mut().map(|put| &mut put.spec)).collect()
-        }
-        _ => Vec::new(),
-    }
 }
 
 /// Repairs the table that a restore has read from a backup.
