@@ -5,11 +5,14 @@ import json
 import os
 import subprocess
 import sys
+import tarfile
 import tempfile
 import urllib.error
 import urllib.parse
 import urllib.request
+from collections.abc import Callable, Iterable
 from pathlib import Path
+from typing import Any
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 
@@ -82,6 +85,49 @@ class Up(Process):
         """Rows by key, in the order of their keys."""
         lines = self.text("GET", f"/v1/tables/{table}/rows?{urllib.parse.urlencode(parameters)}", accept="application/x-ndjson")
         return [json.loads(line) for line in lines.split("\n") if line]
+
+
+def run(up: Up, *statements: str) -> None:
+    for statement in statements:
+        up.call("POST", "/v1/sql", {"query": statement, "write": True})
+
+
+def is_refused(up: Up, statement: str) -> bool:
+    try:
+        run(up, statement)
+    except Wrong:
+        return True
+    return False
+
+
+def pack(packed: str, folder: str | Path, names: list[str], expected: Any) -> None:
+    """Writes a fixture: these entries of `folder`, and the answers that they must give."""
+    Path(folder, "expected.json").write_text(json.dumps(expected))
+    with tarfile.open(packed, "w:gz") as tar:
+        for name in [*names, "expected.json"]:
+            tar.add(Path(folder, name), name, filter=lambda member: member.replace(uid=0, gid=0, uname="", gname="", deep=False))
+
+
+def unpack(packed: str, folder: str) -> Any:
+    """Returns the expected answers."""
+    with tarfile.open(packed) as tar:
+        tar.extractall(folder, filter="data")
+    return json.loads(Path(folder, "expected.json").read_text())
+
+
+def check_folder_and_backup(packed: str, holds: Callable[[Up, Any, str], Iterable[tuple[str, bool]]]) -> bool:
+    """Opens a fixture's `data`, and a cluster that is restored from its `backup`. Returns whether a check has failed."""
+    results = {}
+    with tempfile.TemporaryDirectory() as folder:
+        kept = unpack(packed, folder)
+        restored = [f"--data-dir={folder}/restored/master", f"--store={folder}/restored/bucket"]
+        stele("master", "restore", f"--from=file://{folder}/backup", *restored, timeout=120)
+        for name, directory in (("data", "data"), ("backup", "restored")):
+            with Up(os.path.join(folder, directory)) as up:
+                results |= {f"{name}: {what}": right for what, right in holds(up, kept, name)}
+    wrong = [what for what, right in results.items() if not right]
+    print(f"{os.path.basename(packed)}: {len(wrong)} of {len(results)} wrong {wrong or ''}")
+    return bool(wrong)
 
 
 def canonical(value):

@@ -1,31 +1,30 @@
-//! Stored data and the API surface of earlier releases, checked by the scripts in `tests/compat`.
+//! Stored data of every release and the API surface of the last one, checked by the scripts in `tests/compat`.
 
 use crate::support::{Finished, cpu, stele, tools};
 use std::path::Path;
 
-/// The commits of releases 0.1.0 and 0.2.0.
-const RELEASES: [&str; 2] = ["1374b53", "ce691201"];
-
-fn check_releases(script: &str, releases: &[&str]) {
+fn check(script: &str, commit: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/compat").join(script);
     cpu::normal();
-    for release in releases {
-        let Some(mut python) = tools::python(&format!("compatibility::{script}")) else { return };
-        Finished::of(python.arg(&path).arg(release).env("STELE", stele().get_program())).ok();
-    }
+    let Some(mut python) = tools::python(&format!("compatibility::{script}")) else { return };
+    Finished::of(python.arg(&path).arg(commit).env("STELE", stele().get_program())).ok();
 }
 
-#[test]
-fn stored_state_of_every_release_opens_whole() {
-    check_releases("check", &RELEASES);
+/// A module for each release, with a test for each script.
+macro_rules! releases {
+    ($($release:ident = $commit:literal: $($script:ident),+;)+) => {$(
+        mod $release {$(
+            #[test]
+            fn $script() {
+                super::check(&stringify!($script).replace('_', "-"), $commit);
+            }
+        )+}
+    )+};
 }
 
-#[test]
-fn stored_state_of_later_features_opens_whole() {
-    check_releases("features", &RELEASES[1..]);
-}
-
-#[test]
-fn the_surface_of_every_release_is_kept() {
-    check_releases("surface", &RELEASES);
+releases! {
+    release_0_1 = "1374b53": check;
+    release_0_2 = "ce691201": check, features;
+    release_0_3 = "e5645e7e": check, features, sql_objects;
+    release_0_4 = "2366fcd4": check, features, sql_objects, streams, replicated_wal, surface;
 }

@@ -71,7 +71,7 @@ pub struct State {
     pub writes: usize,
     /// Whether it takes bulk loads, which a server of an earlier release ignores.
     pub takes_loads: bool,
-    /// The number of combined writes. While it is `None`, the server rejects them, as one of an earlier release does.
+    /// The number of combined writes.
     pub combined_writes: usize,
     /// The load fence of each tablet. It declines a load that was checked at a lower catalog version.
     pub load_fences: BTreeMap<u64, u64>,
