@@ -8,6 +8,8 @@
 - A front end does not import the servers or the storage engine.
 - Neither does a crate in connectors/, and only `cli` imports these from outside.
 - A database driver imports only DRIVER_IMPORTS, and only connectors/drivers imports a driver.
+- Production code names no release, except in the upgrade boundary and the readers of stored formats.
+- Only `cli` imports `upgrade`.
 - The tests of every crate depend on WORKSPACE_HACK, directly or not.
 - ARCHITECTURE.md lists every crate with its package name, above the crates that it imports. Its tree has every top-level folder.
 
@@ -34,6 +36,14 @@ SERVER_CRATES = {"master", "tabletserver", "storage"}
 CONNECTOR_FRAMEWORK = {"connectors/api", "connectors/runtime", "connectors/drivers"}
 DRIVER_IMPORTS = {"common", "connectors/api"}
 WORKSPACE_HACK = "libs/workspace-hack"
+UPGRADE_BOUNDARY = ("upgrade/src/", "master/src/upgrade/")
+FORMAT_READERS = ("storage/src/format/",)
+# "release 0.3", "0.2.0" outside an address, or "an older gateway". The lines of a comment are joined first.
+RELEASE_NAME = re.compile(
+    r"\breleases? (?:(?:up to|before|from|since) )?\d+\.\d|(?<![\w.\"])0\.[1-9]\.0(?![\w\"]|\.\d)"
+    r"|\b(?:earlier|older|previous|former|old|later|newer) releases?\b|\b(?:earlier|older) (?:gateway|master|tablet server|runner)s?\b",
+    re.IGNORECASE,
+)
 SKIP = {".git", "node_modules"}
 NOISE = re.compile(r"//[^\n]*|/\*.*?\*/|\bb?r(#*)\".*?\"\1|\"(?:\\.|[^\"\\])*\"|'(?:\\.[^']*|[^'\\])'", re.DOTALL)
 TEST_ATTR = r"#\[cfg\((?:test|all\(test[^\]]*)\)\]\s*(?:#\[[^\]]*\]\s*)*(?:pub(?:\([^)]*\))?\s+)?mod\s+"
@@ -192,6 +202,8 @@ def layer_violations() -> Iterator[str]:
     for crate in crates():
         for imported in sorted(crate_imports(crate)):
             yield from connector_violations(crate, imported)
+            if imported == "upgrade" and crate != "cli":
+                yield f"{crate} imports upgrade, but other code sees only the present state. Move that code into a migration."
             if imported.startswith("frontends/") and crate != "cli":
                 yield f"{crate} imports {imported}, but only cli assembles front ends. Move the shared code into gateway or below."
             if crate.startswith("timeseries/") and imported != "timeseries/model":
@@ -239,6 +251,15 @@ def tree_violations(page: str) -> Iterator[str]:
     yield from (f"the tree has {folder}/, which does not exist. Remove it." for folder in sorted(listed) if not os.path.isdir(folder))
 
 
+def release_violations(path: str, length: int) -> Iterator[str]:
+    """Searches the first `length` characters of a file, which precede its inline tests."""
+    if path.startswith(UPGRADE_BOUNDARY + FORMAT_READERS):
+        return
+    text = re.sub(r"\s*\n\s*//[/!]? ?", " ", read(path)[:length])
+    for name in RELEASE_NAME.findall(text):
+        yield f"{path}: '{name}' names a release. Write a migration in upgrade/, or describe a stored format by its version."
+
+
 def violations() -> Iterator[str]:
     page = read("ARCHITECTURE.md")
     yield from (f"ARCHITECTURE.md: {violation}" for violation in [*crate_table_violations(page), *tree_violations(page)])
@@ -251,6 +272,7 @@ def violations() -> Iterator[str]:
             advice = "Move the shared items into a module that imports none of these."
             yield "\n    ".join([f"{name}: import cycle among {', '.join(members)}. {advice}", *edges])
         for path, code in modules.values():
+            yield from release_violations(path, len(code))
             if (lines := code.count("\n")) > MAX_LINES:
                 yield f"{path}: {lines} lines, but the limit is {MAX_LINES}. Split the file."
     for folder, count in Counter(os.path.dirname(path) for path in walk(".rs")).items():

@@ -60,7 +60,6 @@ def test_a_rolling_upgrade_fails_no_request_and_loses_nothing(binary, upstream, 
             for step, role in enumerate(roles):
                 roll(cluster, workload, role, PREVIOUS if roles[:step].count(role) % 2 else binary)
             job.refresh()
-            job.has_cuts = True
             # The previous release's CLI still works.
             gateway.cli("derived", "status", "--wait")
             gateway.binary = binary

@@ -35,7 +35,6 @@ def test_nothing_is_lost_no_total_is_impossible_and_resources_level_off(binary, 
             server.set_variables({name: str(value) for name, value in SERVER_MEMORY.items()})
             replace(server, binary)
         job = PageViews(cluster.gateways[0], RATE, RETENTION_SECONDS)
-        job.has_cuts = True
         clients, steps = Clients(cluster.gateways, job.clients), faults(cluster, job, tmp_path)
         survivors = {"master0": cluster.masters[0], "server0": cluster.servers[0], "gateway0": cluster.gateways[0].process}
         sampler, began = Sampler(tmp_path, tmp_path / "master0", survivors, clients, SECONDS), time.monotonic()

@@ -45,7 +45,6 @@ class PageViews:
         self._retention, self._acknowledged = retention or float("inf"), 0
         self._times: dict[int, float] = {}
         # Releases before 0.4.0 can combine inputs of different moments.
-        self.has_cuts = False
         self.clients: Schedule = {
             "hits": (self._write, 1 / BATCHES_PER_SECOND),
             "profile": (self._read_profile, 1),
@@ -78,10 +77,9 @@ class PageViews:
         assert len(rows) <= 1, f"a visitor has several profiles: {rows}"
 
     def _check_totals(self, gateway: Stele, _: int) -> None:
-        has_cuts = self.has_cuts
         answer = gateway.rest.post("/v1/sql", {"query": "select by_visitor, by_section from totals"})
         [(by_visitor, by_section)] = answer["rows"]
-        assert by_visitor == by_section or not has_cuts, f"an impossible total at {time.strftime('%X', time.gmtime())}: {answer}"
+        assert by_visitor == by_section, f"an impossible total at {time.strftime('%X', time.gmtime())}: {answer}"
 
     def _audit(self, gateway: Stele, _: int) -> None:
         """Every acknowledged batch is complete until it expires, and absent after that."""

@@ -364,7 +364,7 @@ pub(super) fn to_json(value: &impl Serialize) -> Result<Vec<u8>> {
 
 pub(super) fn from_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     let text = std::str::from_utf8(bytes).map_err(|e| Error::corrupt(format!("it is not text: {e}")))?;
-    json::from_deep_str(text).map_err(|e| Error::corrupt(format!("it does not decode, and a newer release may have written it: {e}")))
+    json::from_deep_str(text).map_err(|e| Error::corrupt(format!("it does not decode, and a later version may have written it: {e}")))
 }
 
 /// The name of an object that is stored by its content.
