@@ -8,8 +8,7 @@
 //!
 //! A fence object has only a header.
 //!
-//! A nonce with [`PIPELINED`] in bits 72 to 127 has in bits 64 to 71 the number of earlier objects that were not yet durable. Earlier
-//! releases take it for any other nonce.
+//! A nonce with [`PIPELINED`] in bits 72 to 127 has in bits 64 to 71 the number of earlier objects that were not yet durable.
 
 use crate::format::{LogName, names};
 use crate::wal::batch::Batch;
