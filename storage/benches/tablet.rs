@@ -1,6 +1,6 @@
 //! Speed of one tablet: durable batched writes, reads of rows, of missing rows and of short ranges, increments.
 //!
-//! `cargo run --release -p storage --example tablet_speed -- [rows] [threads]`, in a folder that is removed after.
+//! `cargo bench -p storage -- [rows] [threads]`, in a folder that is removed after.
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 use bytes::Bytes;
@@ -134,7 +134,7 @@ async fn run(rows: u64, threads: u64) {
 }
 
 fn main() {
-    let mut args = std::env::args().skip(1).map(|a| a.parse::<u64>().unwrap());
+    let mut args = std::env::args().skip(1).filter(|a| a != "--bench").map(|a| a.parse::<u64>().unwrap());
     let (rows, threads) = (args.next().unwrap_or(500_000), args.next().unwrap_or(2));
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(threads as usize).enable_all().build().unwrap();
     runtime.block_on(run(rows / BATCH * BATCH, threads));
