@@ -22,7 +22,7 @@ use common::row::ReadSpec;
 use common::schema::{Table, TableKind};
 use common::time::Micros;
 use common::version::VersionMap;
-use common::{Error, ErrorKind, Reason, Result};
+use common::{Error, Reason, Result};
 use futures::stream::{self, BoxStream, StreamExt, try_unfold};
 use protocol::rpc::tablet::{KeyFilter, ScanRequest, Target};
 use std::collections::VecDeque;

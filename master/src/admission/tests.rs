@@ -98,7 +98,7 @@ fn a_snapshot_and_a_log_with_deep_specs_give_the_same_readable_state() {
     let (mut unrepaired, mut replayed) = (Applied::default(), ClusterState::default());
     for command in unchecked_commands() {
         state::apply(&mut unrepaired.state, &entry(command.clone())).unwrap();
-        state::apply_repaired(&mut replayed, entry(command)).unwrap();
+        crate::upgrade::apply_repaired(&mut replayed, entry(command)).unwrap();
     }
     assert_eq!(Applied::decode(&unrepaired.encode().unwrap()).unwrap().state, replayed);
     assert_eq!(replayed.tablets, unrepaired.state.tablets);

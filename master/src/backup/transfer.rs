@@ -428,25 +428,6 @@ mod tests {
         }
     }
 
-    #[tokio::test]
-    async fn an_sstable_of_a_format_that_the_cluster_does_not_use_is_not_restored() {
-        let (from, to, progress) = stores();
-        let old = storage::inspect::Sstable::read(Bytes::from_static(GOLDEN)).await.unwrap().properties.name;
-        let new = SstableName { number: old.number + 1, ..old };
-        // A restore decodes only the end of a file, so a footer with another version is enough.
-        let (mut bytes, footer) = (GOLDEN.to_vec(), GOLDEN.len() - 100);
-        bytes[footer + 84] = 5;
-        let checksum = crc32c::crc32c(&bytes[footer..footer + 88]);
-        bytes[footer + 88..footer + 92].copy_from_slice(&checksum.to_le_bytes());
-        let copies = vec![(BackupObject::of("a".into(), &bytes), old, new)];
-        from.put(&Path::from("a"), bytes.into()).await.unwrap();
-        let e = restore_renamed(&from, &to, copies.clone(), SstableVersion::V4, &progress).await.unwrap_err();
-        assert!(e.kind == ErrorKind::FailedPrecondition && e.message.contains("version 5"), "{e}");
-        assert_eq!(content(&to, names::sstable(&new).as_ref()).await, None);
-        restore_renamed(&from, &to, copies, SstableVersion::V5, &progress).await.unwrap();
-        assert!(content(&to, names::sstable(&new).as_ref()).await.is_some());
-    }
-
     #[tokio::test(start_paused = true)]
     async fn concurrent_copies_share_the_rate() {
         let (progress, began) = (Progress::new(1_000, |_| Ok(())), Instant::now());

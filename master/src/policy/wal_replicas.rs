@@ -82,7 +82,7 @@ fn rank(writer: ServerId, all: Vec<WalPeer>) -> Vec<WalPeer> {
 pub fn faults(state: &ClusterState, soft_state: &SoftState, seals: &Seals) -> Vec<Fault> {
     let holders = holders(state, soft_state);
     let overdue = seals.iter().filter(|(wal, _)| state.is_seal_overdue(wal)).map(|(wal, seal)| unsealed(state, soft_state, wal, seal));
-    let incomplete = holders.iter().filter(|report| replicas_of(report).len() < REPLICAS).map(|report| degraded(state, report));
+    let incomplete = holders.iter().filter(|report| replicas_of(report).len() < REPLICAS).map(|report| degraded(report));
     overdue.chain(incomplete).chain(shared_zones(soft_state, &holders)).collect()
 }
 
@@ -101,7 +101,7 @@ fn unsealed(state: &ClusterState, soft_state: &SoftState, wal: &WalRef, seal: &S
     Fault { server: Some(wal.server), fails_requests: true, ..FaultKind::WalUnsealed.of(format!("tablet server {}", wal.server), problem) }
 }
 
-fn degraded(state: &ClusterState, report: &Report) -> Fault {
+fn degraded(report: &Report) -> Fault {
     let mut problem = match replicas_of(report).len() {
         0 | 1 => "has no WAL replicas on other servers, and commits to the object store".to_owned(),
         count => format!("has {count} of {REPLICAS} WAL replicas"),

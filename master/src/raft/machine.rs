@@ -2,7 +2,7 @@ use super::disk::{self, Disk};
 use super::snapshots::{DurableIndex, SnapshotStore};
 use super::{StorageResult, TypeConfig};
 use crate::entry::{self, Outcome};
-use crate::state::{self, ClusterState};
+use crate::state::ClusterState;
 use crate::{json, offload};
 use common::envelope::AsJson;
 use common::{Error, Result, envelope};

@@ -10,7 +10,6 @@ use common::ids::TabletId;
 use parking_lot::Mutex;
 use std::collections::{BinaryHeap, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Maximum time between two maintenance rounds.

@@ -186,11 +186,6 @@ impl TableSpec {
         self.sql_types.get(field.name()).filter(fits).map_or_else(|| field.clone(), |ty| ty.mark(field.clone()))
     }
 
-    /// Whether a column is a `time`.
-    pub(crate) fn is_time_of_day(&self, column: &str) -> bool {
-        matches!(self.sql_types.get(column), Some(SqlType::Time(_)))
-    }
-
     /// Whether tablets must look at the values of this type.
     pub(super) fn is_enforced(&self, ty: SqlType) -> bool {
         use SqlType::{Char, Integer, Real, Smallint, Time};

@@ -11,7 +11,7 @@ use crate::Cluster;
 use crate::call::Client;
 use crate::consistency::Need;
 use crate::ipc::BatchReader;
-use arrow::array::{Array, RecordBatch};
+use arrow::array::RecordBatch;
 use arrow::compute::concat_batches;
 use arrow::datatypes::{DataType, Schema, SchemaRef};
 use common::ids::{TableId, TabletId};

@@ -10,7 +10,7 @@ use common::ids::TableId;
 use common::row::Row;
 use common::schema::Table;
 use common::transaction::{Action, Condition, LEASE, Reply, RowWrite, aborted_by_tablet};
-use common::{Error, ErrorKind, Reason, Result};
+use common::{Error, Reason, Result};
 use futures::future::try_join_all;
 use std::sync::Arc;
 use tokio::time::timeout;

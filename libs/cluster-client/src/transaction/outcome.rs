@@ -8,7 +8,7 @@ use common::row::{Mutation, ReadSpec, Row, RowMutation};
 use common::schema::Table;
 use common::transaction::TransactionId;
 use common::value::Value;
-use common::{Error, ErrorKind, Result};
+use common::{Error, Result};
 use futures::TryStreamExt;
 use protocol::catalog::{COMMITS_ENABLED, COMMITS_TABLE};
 use protocol::rpc::master::Command;

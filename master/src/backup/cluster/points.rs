@@ -4,7 +4,7 @@
 //! point it is compressed against, and which point it follows without a gap: `points/{cluster}/{at}-{base}-{previous}`, with 0 for none.
 
 use super::repository::{POINTS, Point, Repository, from_json, stored_state, to_json};
-use crate::state::{self, ClusterState, Versions};
+use crate::state::{ClusterState, Versions};
 use common::time::Micros;
 use common::{Error, ErrorKind, Result};
 use protocol::catalog::backups::RestorableTimes;

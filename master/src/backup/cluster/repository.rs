@@ -4,7 +4,7 @@ use crate::backup::location::Location;
 use crate::backup::seal::Key;
 use crate::backup::table::{Backup, BackupObject};
 use crate::backup::{destination, document};
-use crate::state::{self, ClusterState, Ledger};
+use crate::state::{ClusterState, Ledger};
 use crate::{json, offload};
 use bytes::Bytes;
 use common::ids::ProcedureId;

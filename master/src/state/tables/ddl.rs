@@ -10,7 +10,6 @@ use common::schema::{Table, TableKind, TableSpec};
 use common::time::Micros;
 use common::{Error, Result};
 use protocol::catalog::DeltaState;
-use protocol::environment::undo;
 use protocol::rpc::master::TableAlteration;
 use std::sync::Arc;
 

@@ -9,7 +9,6 @@ use common::ids::TableId;
 use common::schema::{Resolution, SampleExpiry, Table, TableKind};
 use common::time::Micros;
 use common::{Error, Result};
-use protocol::environment::undo;
 use protocol::rpc::master::{ExpiryStep, Publish};
 use std::sync::Arc;
 use std::time::Duration;

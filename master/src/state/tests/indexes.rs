@@ -6,7 +6,6 @@ use common::schema::IndexSpec;
 use common::version::VersionMap;
 use protocol::catalog::RecordWrite;
 use protocol::catalog::indexes::{IndexUse, RECORDS, uses_key};
-use protocol::environment::undo;
 use protocol::rpc::master::{InputProgress, TableAdminCommand, UndoCommand};
 
 fn words(text: &str) -> Vec<String> {

@@ -3,7 +3,6 @@
 use crate::catalog::RunRecord;
 use common::ids::TableId;
 use common::time::Micros;
-use common::version::RangeSet;
 use serde::{Deserialize, Serialize};
 
 /// Bytes of an error or a pod's message in a report. Longer texts are cut.

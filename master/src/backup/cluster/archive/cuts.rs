@@ -4,7 +4,7 @@
 
 use crate::backup::cluster::repository::{Repository, from_json};
 use crate::backup::table::Sstable;
-use crate::state::{self, ClusterState};
+use crate::state::ClusterState;
 use common::Result;
 use common::ids::TableId;
 use common::time::Micros;
