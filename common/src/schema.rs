@@ -42,7 +42,9 @@ pub use key_part::KeyPartSpec;
 pub use key_role::{PartRole, Salt};
 pub use keyspec::{DATA_PREFIX, HIDDEN_PREFIX, KeyPart, KeySchema};
 pub use limits::{MAX_COLUMNS, MAX_FAMILIES, MAX_GC_RULE_DEPTH, MAX_GC_RULE_SIZE, MAX_SPLIT_VALUE_DEPTH};
-pub use metrics::{DeduplicateSpec, MAX_RETENTION, MetricsSpec, OtlpSpec, Resolution, RetentionSpec, SampleExpiry, hour_start};
+pub use metrics::{
+    DeduplicateSpec, MAX_RETENTION, MetricsSpec, OtlpSpec, PROMQL_VERSION, Resolution, RetentionSpec, SampleExpiry, hour_start,
+};
 pub use metrics_table::{ROLLUP_COLUMNS, ROLLUP_MARK};
 pub use names::{check_family_name, check_sql_table_name, check_table_name};
 pub use revert::Reverted;

@@ -48,7 +48,6 @@ interface TableInfo {
   grace_until?: string;
   /** The earliest time that can be read. Absent without `history`. */
   history_from?: string;
-  promql_version?: number;
   spec: TableSpec;
 }
 

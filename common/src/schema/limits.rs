@@ -3,6 +3,7 @@
 //! They apply to new specs only. Tables that are already stored, and entries of the Raft log, are not checked against them.
 
 use super::gc::GcRule;
+use super::metrics::PROMQL_VERSION;
 use super::spec::TableSpec;
 use crate::Result;
 use serde_json::Value;
@@ -44,6 +45,9 @@ fn check_spec(spec: &TableSpec) -> Result<(), String> {
     let families = spec.family_names().len();
     if families > MAX_FAMILIES {
         return Err(format!("{families} families; at most {MAX_FAMILIES} are allowed: let columns with the same GC rule share a family"));
+    }
+    if let Some(version) = spec.metrics.as_ref().and_then(|metrics| metrics.promql_version).filter(|version| *version != PROMQL_VERSION) {
+        return Err(format!("promql_version is {version}, but PromQL has only the results of Prometheus 3: remove the key, or write 3"));
     }
     let depth = spec.split_value_depth();
     if depth > MAX_SPLIT_VALUE_DEPTH {

@@ -104,12 +104,6 @@ impl Table {
             && self.spec.description.as_ref().is_some_and(|text| text.ends_with(ROLLUP_MARK))
     }
 
-    /// The major version of Prometheus whose PromQL results a metrics table gives: 2 or 3.
-    #[must_use]
-    pub fn promql_version(&self) -> u8 {
-        self.spec.metrics.as_ref().and_then(|metrics| metrics.promql_version).or(self.default_promql_version).unwrap_or(2)
-    }
-
     /// For each resolution, the time from which its roll-up is complete at `now`.
     #[must_use]
     pub fn rollup_starts(&self, now: Micros) -> BTreeMap<Resolution, Micros> {

@@ -76,7 +76,7 @@ pub struct Table {
     /// By resolution: the time before which a roll-up is incomplete, because it was added or extended after data had expired.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rollups_from: BTreeMap<String, Micros>,
-    /// The PromQL version of a metrics table whose spec names none: the last one named, or the default at its creation.
+    /// Written for the gateways of cluster version 4, which give the PromQL results of Prometheus 2 without it. Nothing here reads it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_promql_version: Option<u8>,
     /// The data that compaction keeps after a retention was shortened.

@@ -81,13 +81,18 @@ GRAMMAR = {
         "quantile $grouping ( $quantile , $exact )",
         "$ranking $grouping ( $count , load $matchers $offset )",
         "predict_linear( $metric [ $duration ] $offset , $number )",
-        "holt_winters( $range , 0.3, 0.6)",
+        "double_exponential_smoothing( $range , 0.3, 0.6)",
         "histogram_quantile( $quantile , rate(latency_bucket $matchers [ $duration ]))",
         "histogram_quantile( $quantile , sum by (le, job) (latency_bucket $matchers ))",
         "sum by (job) (rate(requests_total $matchers [5m])) / sum by (job) (rate(requests_total[5m]))",
         "$selector $power $number",
         "$special",
         "$scalar",
+        *["$histogram", "$estimate $histogram )"] * 3,
+        "$selection $grouping ( $native )",
+        "sizes $operator $on sizes offset 1m",
+        "sizes $set $on load",
+        "histogram_fraction( $number , $number , latency_bucket $matchers )",
     ],
     "exact": [
         *["$selector", "$window ( $range )"] * 5,
@@ -132,7 +137,7 @@ GRAMMAR = {
     "matchers": [""] * 8 + words(r"{job='api'} {host=~'h1'} {host!~`h\d`} {Zone=''} {Zone!=''} {job='db',host=~'.*2|h10'} {job='none'}"),
     "offset": [""] * 5 + ["offset 1m", "offset -90s", "offset 7m3s"],
     "at": [""] * 12 + ["@ start()", "@ end()", f"@ {START + 600.5}"],
-    "duration": words("30s 1m 2m30s 5m 17m 1h"),
+    "duration": words("30s 1m 2m30s 5m 17m 1h 90 1m*2+step() max_of(range(),45s)"),
     "step": ["", "20s", "47s", "3m"],
     "scalar": ["$number"] * 4 + ["(time() % 7)", "scalar(up $matchers )", "scalar(count(up))", "pi()", "( $number >= bool $number )"],
     "number": words("0.5 1 2 -3 100 0x10 1e-2"),
@@ -143,14 +148,18 @@ GRAMMAR = {
     "set": words("and or unless"),
     "on": ["", "on (job)", "on (host, job)", "on ()", "ignoring (code)", "on (__name__, job, host)"],
     "matching": ["$on", "$on", "on (job, host) group_left (Zone)", "ignoring (code) group_right ()"],
-    "grouping": ["", "by (job)", "by (host, Zone)", "by (__name__)", "by (value)", "without (host)", "without ()", "without (code, job)"],
-    "label": words("'job' 'host' 'new' 'value' '__name__'"),
+    "grouping": [
+        *["", "by (job)", "by (host, Zone)", "by (__name__)", "by (value)", "by ('é.1', 'job')"],
+        *["without (host)", "without ()", "without (code, job)"],
+    ],
+    "label": words("'é.1' 'job' 'host' 'new' 'value' '__name__'"),
     "template": words("'$1' 'x${1}y' '' '$2-$0' '$rest'"),
     "pattern": words("'(.*)' '(.)(?P<rest>.+)' 'h(1)' ''"),
     "summation": words("sum avg stddev stdvar"),
     "selection": words("min max count group"),
     "ranking": words("topk bottomk"),
     "window": [
+        "first_over_time",
         *words("rate rate increase increase delta irate idelta changes resets"),
         *(f"{name}_over_time" for name in words("min max count last present absent")),
     ],
@@ -158,16 +167,6 @@ GRAMMAR = {
     "rounding": words("abs ceil floor round sgn sqrt sort sort_desc -"),
     "math": words("ln log2 log10 sin cos tan asin acos atan tanh asinh acosh atanh deg rad histogram_count"),
     "calendar": words("minute hour day_of_week day_of_month day_of_year days_in_month month year"),
-}
-GRAMMAR_3 = GRAMMAR | {
-    "query": [
-        *(query.replace("holt_winters", "double_exponential_smoothing") for query in GRAMMAR["query"]),
-        *["$histogram", "$estimate $histogram )"] * 3,
-        "$selection $grouping ( $native )",
-        "sizes $operator $on sizes offset 1m",
-        "sizes $set $on load",
-        "histogram_fraction( $number , $number , latency_bucket $matchers )",
-    ],
     "histogram": ["$native", "$summation $grouping ( $native )", "$native $operator $number", "- $native", "$native $trim $number"],
     "native": [
         "sizes $matchers $offset $at",
@@ -180,23 +179,19 @@ GRAMMAR_3 = GRAMMAR | {
         *(f"histogram_{name}(" for name in words("count sum avg stddev")),
     ],
     "trim": words("</ >/"),
-    "duration": [*GRAMMAR["duration"], "90", "1m*2+step()", "max_of(range(),45s)"],
-    "label": [*GRAMMAR["label"], "'é.1'"],
-    "grouping": [*GRAMMAR["grouping"], "by ('é.1', 'job')"],
-    "window": [*GRAMMAR["window"], "first_over_time"],
 }
 
 
-def expand(rng, grammar, text="$query"):
-    expanded = " ".join(expand(rng, grammar, rng.choice(grammar[word[1:]])) if word[0] == "$" else word for word in text.split())
+def expand(rng, text="$query"):
+    expanded = " ".join(expand(rng, rng.choice(GRAMMAR[word[1:]])) if word[0] == "$" else word for word in text.split())
     return expanded.replace("[ ", "[").replace(" : ", ":")
 
 
-def requests(seed, count, grammar):
+def requests(seed, count):
     """Routes and parameters. Half of the times fall on samples, to test the bounds of windows."""
     rng = random.Random(seed)
     for _ in range(count):
-        query, at = (expand(rng, grammar), START + rng.randrange(-2, 90) * 30 + rng.choice([0, rng.randrange(30_000) / 1000]))
+        query, at = (expand(rng), START + rng.randrange(-2, 90) * 30 + rng.choice([0, rng.randrange(30_000) / 1000]))
         if rng.random() < 0.4:
             yield "query", {"query": query, "time": at}
         else:

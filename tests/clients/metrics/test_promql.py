@@ -1,12 +1,10 @@
-"""Stele and a real Prometheus of each version get the same samples, and must answer the same requests alike."""
+"""Stele and a real Prometheus 3 get the same samples, and must answer the same requests alike."""
 
 import math
 from urllib.parse import urlencode
 
 import pytest
 from promql_cases import (
-    GRAMMAR,
-    GRAMMAR_3,
     SECONDS,
     START,
     histograms,
@@ -20,26 +18,18 @@ from support.prometheus import PROMETHEUS_3, needs_prometheus_3, prometheus
 
 NOW = START + 900
 FORM = {"content-type": "application/x-www-form-urlencoded"}
-RELEASES = {2: "2.42", 3: "3.14"}
 
-
-@pytest.fixture(scope="module", params=[2, pytest.param(3, marks=needs_prometheus_3)])
-def version(request):
-    return request.param
+pytestmark = needs_prometheus_3
 
 
 @pytest.fixture(scope="module")
-def pair(stele, version, tmp_path_factory):
+def pair(stele, tmp_path_factory):
     """Stele has half of the samples in a file, and half in memory."""
-    program, flags = (PROMETHEUS_3, ["--enable-feature=promql-experimental-functions"]) if version == 3 else (None, [])
-    with prometheus(tmp_path_factory.mktemp("prometheus"), {}, *flags, program=program) as reference:
-        # A build without the release scripts has no version.
-        found = reference.get("status/buildinfo")["version"]
-        if found and not found.startswith(f"{RELEASES[version]}."):
-            pytest.skip(f"needs Prometheus {RELEASES[version]}, and found {found}")
-        ours, data = Metrics.create(stele, f"promql.version{version}", promql_version=version), list(samples(1))
+    flag = "--enable-feature=promql-experimental-functions"
+    with prometheus(tmp_path_factory.mktemp("prometheus"), {}, flag, program=PROMETHEUS_3) as reference:
+        ours, data = Metrics.create(stele, "promql.compared"), list(samples(1))
         reference.write(data)
-        for labels, points in histograms(1) if version == 3 else []:
+        for labels, points in histograms(1):
             write_mixed(ours, labels, points)
             for at, value in points.items():
                 write_mixed(reference, labels, {at: value})
@@ -54,7 +44,6 @@ def answer(client, route, parameters):
     form, path = urlencode(parameters, doseq=True), f"/api/v1/{route}"
     response = client.request("GET", f"{path}?{form}") if "/" in route else client.request("POST", path, form.encode(), FORM)
     body = response.json
-    assert client.table != "promql.version2" or not body.keys() & {"warnings", "infos"}
     if route == "query" and response.status == 200 and body["data"]["resultType"] == "matrix":
         # Prometheus sorts only the result of a range query.
         body["data"]["result"].sort(key=lambda series: sorted(series["metric"].items()))
@@ -100,26 +89,25 @@ def compare(pair, cases):
     return filled
 
 
-def test_seeded_queries(pair, version):
+def test_seeded_queries(pair):
     count = 5000 if LONG else 800
-    assert compare(pair, requests(1, count, GRAMMAR_3 if version == 3 else GRAMMAR)) > count * 0.6
+    assert compare(pair, requests(1, count)) > count * 0.6
 
 
-def test_syntax_and_errors(pair, version):
+def test_syntax_and_errors(pair):
     queries = r"""
         -2^2; 2^3^2; 1 - -1 * 3 % 2; 010 + .5e1; +Inf - inf; SUM(up) BY (job,); up # comment; (up[1m]); up[3m:50s] offset 1m; up[1s:7h]
         exp(load); sinh(load); cosh(load); offset - 1.5; text{value="é 日本"}; text{value=~"\\Qa.b\\E|quo\"te"}; text{value=~"\\w .*"}
         text{value=~"(?i)A{1,2}|{"}; absent(none{a="1",a="2",b="3",c!="4"}); absent_over_time({job="api"}[5m]); count({job!~""})
         sum(rate({__name__=~"up|load"}[5m])); -{job="api"}; up + on (job) load; requests_total / ignoring (code) up; topk(NaN, up)
-        label_replace(up, "a-b", "", "", ""); label_replace(up, "a", "", "", "("); count_values("", up); holt_winters(up[5m], 1, 0.5)
+        label_replace(up, "a-b", "", "", ""); label_replace(up, "a", "", "", "("); count_values("", up)
+        double_exponential_smoothing(up[5m], 1, 0.5)
         up{; {}; {job=~".*"}; up{job=~"("}; rate(up); sum(up[1m]); nothing(up); 1 > 2; up and 1; ln(0); up[0s]; up[300y]; up offset Inf
         up[1e30]; up @ 1e30; up up; (up; up{a="1" or a="2"}; up[1m1h]; -up[1m:]
+        {"up", 'job'="db"}; up * on ("job") group_left ("version") build_info; count_values("a.b", up); 1_000 + 1m; 1__0
+        up offset -(1m * 2); up offset 60 * 2; up[1m / 0]; up[1m - 2m]; anchored; sum; step() + range(); min_of(start(), end())
+        up offset (1m) * 2; up{"up"}; sum by (__name__) (up or -requests_total); label_replace(-up, "a", "$1", "__name__", "(.+)")
     """
-    if version == 3:
-        queries = queries.replace("holt_winters", "double_exponential_smoothing")
-        queries += r"""{"up", 'job'="db"}; up * on ("job") group_left ("version") build_info; count_values("a.b", up); 1_000 + 1m; 1__0
-            up offset -(1m * 2); up offset 60 * 2; up[1m / 0]; up[1m - 2m]; anchored; sum; step() + range(); min_of(start(), end())
-            up offset (1m) * 2; up{"up"}; sum by (__name__) (up or -requests_total); label_replace(-up, "a", "$1", "__name__", "(.+)")"""
     texts = [query.strip() for line in queries.strip().splitlines() for query in line.split(";")]
     times = {"time": NOW, "start": NOW, "end": NOW + 120, "step": "1m"}
     assert compare(pair, ((route, {"query": text, **times}) for text in texts for route in ["query", "query_range"])) > 30
@@ -167,7 +155,7 @@ def test_other_routes(pair):
         assert sorted(map(str, ours[ranking])) == sorted(map(str, theirs[ranking]))
 
 
-def test_names_are_dropped_at_once_with_an_info(pair, version):
+def test_names_are_dropped_at_once_with_an_info(pair):
     """Prometheus answers these differently only with the experimental flag promql-delayed-name-removal."""
     typed = 'label_replace(up, "__type__", "gauge", "", "")'
     queries = [
@@ -178,4 +166,4 @@ def test_names_are_dropped_at_once_with_an_info(pair, version):
     ]
     assert compare(pair, [("query", {"query": query, "time": NOW}) for query in queries]) >= 3
     for query in queries:
-        assert ("infos" in pair[0].request("GET", "/api/v1/query?" + urlencode({"query": query, "time": NOW})).json) == (version == 3)
+        assert "infos" in pair[0].request("GET", "/api/v1/query?" + urlencode({"query": query, "time": NOW})).json

@@ -1,6 +1,7 @@
 """What the query API has beyond Prometheus's: roll-ups, access control and limits."""
 
 import gzip
+import json
 import random
 import re
 import time
@@ -32,20 +33,20 @@ def points(response):
 
 
 def counters(hosts, start):
+    """No sample lies on the hour, where a left-open range would cut it from its roll-up."""
     rng = random.Random(hosts)
     for host in hosts:
         values = accumulate(range(90), lambda total, _: (0 if rng.random() < 0.1 else total) + rng.randrange(50))
-        samples = [((start + index * 120) * 1000, STALE if rng.random() < 0.05 else value) for index, value in enumerate(values)]
+        samples = [((start + 1 + index * 120) * 1000, STALE if rng.random() < 0.05 else value) for index, value in enumerate(values)]
         yield {"__name__": "requests", "host": host}, samples
 
 
 @pytest.fixture(scope="module")
 def resolutions(stele):
     """Two tables with six hours of the same samples. In the second, the first three hours remain only as roll-ups."""
-    # Some samples lie on the hour, where only the closed ranges of version 2 contain whole roll-ups.
-    raw = Metrics.create(stele, "promql.raw", promql_version=2)
-    mixed = Metrics.create(stele, "promql.mixed", promql_version=2, retention={"hourly": "forever"})
-    reset = ({"__name__": "reset"}, [((START + HOUR + at) * 1000, value) for at, value in [(-60, 100), (0, 97), (60, 107)]])
+    raw = Metrics.create(stele, "promql.raw")
+    mixed = Metrics.create(stele, "promql.mixed", retention={"hourly": "forever"})
+    reset = ({"__name__": "reset"}, [((START + HOUR + at) * 1000, value) for at, value in [(-60, 100), (1, 97), (60, 107)]])
     old, recent = [*counters("acde", START), reset], list(counters("bcef", BOUNDARY))
 
     def retain(age):
@@ -67,7 +68,8 @@ def test_whole_hours_are_exact_across_the_boundary(resolutions):
             assert points(expected)
             assert points(actual) == pytest.approx(points(expected), rel=1e-12), query
             assert "warnings" not in actual.json
-    assert resolutions[1].get("query", query="increase(reset[2m])", time=START + HOUR + 60)["result"][0]["value"][1] == "107"
+    across = resolutions[1].get("query", query="increase(reset[2m1ms])", time=START + HOUR + 60)
+    assert float(across["result"][0]["value"][1]) == pytest.approx(107, abs=0.01)
 
 
 def test_other_results_from_rollups_have_a_warning_or_fail(resolutions):
@@ -142,12 +144,13 @@ def test_many_series_and_optional_parameters(stele):
     assert client.get("status/buildinfo")["application"] == "Stele"
 
 
-def test_a_table_keeps_its_version_until_its_owner_switches(stele):
-    client = Metrics.create(stele, "promql.switched")
+def test_only_promql_version_3_exists(stele):
+    client = Metrics.create(stele, "promql.versioned", promql_version=3)
     client.write([({"__name__": "orders"}, [(0, 10), (60_000, 10)])])
-    for settings, total in [({}, 10), ({"promql_version": 2}, 20), ({"max_series": 5}, 20), ({"promql_version": 3}, 10)]:
-        stele.rest.call("PUT", f"/v1/tables/{client.table}", {"name": client.table, "metrics": settings})
-        assert points(get(client, query="sum_over_time(orders[1m])", time=60)) == {("{}", 60): total}
+    assert points(get(client, query="sum_over_time(orders[1m])", time=60)) == {("{}", 60): 10}
+    body = json.dumps({"name": client.table, "metrics": {"promql_version": 2}}).encode()
+    refused = Metrics.of(stele).request("PUT", f"/v1/tables/{client.table}", body, {"content-type": "application/json"})
+    assert (refused.status, "remove the key, or write 3" in refused.text) == (400, True)
 
 
 def test_a_range_that_exceeds_the_memory_runs_in_pieces(stele):

@@ -1,27 +1,10 @@
-//! The state that all operations of a query share: its language version, its memory budget and its annotations.
+//! The state that all operations of a query share: its memory budget and its annotations.
 
 use crate::budget::Budget;
 use std::collections::BTreeSet;
 
-/// The major version of Prometheus whose results a query gives. Both accept the syntax of version 3.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Version {
-    /// Prometheus 2.42.
-    V2,
-    /// Prometheus 3.14, without feature flags.
-    V3,
-}
-
-impl Version {
-    /// The distance from the start of a range to the first time that it includes. Ranges of version 3 are left-open.
-    pub(crate) fn start_gap(self) -> i64 {
-        i64::from(self == Self::V3)
-    }
-}
-
 #[derive(Debug)]
 pub(crate) struct Context {
-    pub version: Version,
     pub budget: Budget,
     pub notes: Notes,
 }
@@ -59,13 +42,6 @@ impl Note {
             self,
             WrongOperands | IgnoredHistograms | MergedBounds | NanObservations | FallingBuckets | NoCounterName | DroppedName | DroppedType
         )
-    }
-
-    /// Version 2 annotates no result from raw floats.
-    pub fn applies_to(self, version: Version) -> bool {
-        use Note::*;
-        version == Version::V3
-            || !matches!(self, BadQuantile | BadBucketLabel | UselessSort | FallingBuckets | NoCounterName | DroppedName | DroppedType)
     }
 
     pub fn message(self) -> String {

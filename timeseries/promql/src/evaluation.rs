@@ -48,7 +48,7 @@ impl Evaluation {
     /// Starts a query.
     pub fn new(Plan { query, instructions, notes, shape, grid }: Plan, budget: Budget) -> Self {
         let mut evaluation = Self {
-            context: Context { version: query.settings.version, budget, notes },
+            context: Context { budget, notes },
             query,
             shape,
             grid,

@@ -36,8 +36,8 @@ impl Document {
     }
 
     /// Begins the response to a query, with its annotations.
-    pub(crate) fn of_query(Context { version, budget, notes }: Context, limit: usize, mut warnings: BTreeSet<String>) -> Self {
-        let (infos, others): (Vec<Note>, _) = notes.into_iter().filter(|note| note.applies_to(version)).partition(|note| note.is_info());
+    pub(crate) fn of_query(Context { budget, notes }: Context, limit: usize, mut warnings: BTreeSet<String>) -> Self {
+        let (infos, others): (Vec<Note>, _) = notes.into_iter().partition(|note| note.is_info());
         warnings.extend(others.into_iter().map(Note::message));
         Self { infos: infos.into_iter().map(Note::message).collect(), ..Self::new(budget, limit, warnings) }
     }

@@ -1,6 +1,5 @@
 //! The labels of a series. They stay in their stored JSON form, which is parsed only where an operator needs single labels.
 
-use crate::context::Version;
 use series_model::NAME_LABEL;
 use series_model::labels::{self, EMPTY};
 use std::borrow::Cow;
@@ -45,10 +44,10 @@ impl Labels {
         self.json = labels::to_json(pairs);
     }
 
-    /// Removes the metric name. Version 3 also removes the labels that describe the metric.
-    pub(crate) fn drop_name(&mut self, version: Version) {
+    /// Removes the metric name, and the labels that describe the metric.
+    pub(crate) fn drop_name(&mut self) {
         self.name = String::new();
-        if version == Version::V3 && self.has_type_label(|_| true) {
+        if self.has_type_label(|_| true) {
             TYPE_LABELS.iter().for_each(|name| self.set(name, ""));
         }
     }

@@ -5,9 +5,9 @@
 //! - `machine` runs them on a stack, and `evaluation` divides a long range into pieces that fit in memory.
 //! - `scan` reduces each series as it arrives, with the window functions of `range`, so that samples are not retained.
 //! - `operators` work on the sparse vectors of `vector`. `histograms` has the mathematics of histograms.
-//! - `budget` bounds memory and stops cancelled queries. `context` adds the language version and the annotations.
+//! - `budget` bounds memory and stops cancelled queries. `context` adds the annotations.
 //!
-//! Times and durations are in microseconds. Results follow Prometheus 2 or 3; `docs/reference/promql.md` has the details.
+//! Times and durations are in microseconds. Results follow Prometheus 3; `docs/reference/promql.md` has the details.
 
 mod budget;
 mod context;
@@ -29,12 +29,11 @@ mod time;
 mod vector;
 
 pub use budget::{Budget, CancelOnDrop, MemoryPool};
-pub use context::Version;
 pub use error::{Error, Result};
 pub use evaluation::Evaluation;
 pub use json::Document;
 pub use labels::Labels;
-pub use plan::{Plan, Selection, Settings};
+pub use plan::{Plan, Selection};
 pub use scan::StoredSeries;
 pub use syntax::{format_query, parse_selector};
 pub use time::{DEFAULT_LOOKBACK, parse_duration, parse_time};

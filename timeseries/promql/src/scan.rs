@@ -103,7 +103,7 @@ impl Scan {
         }
         if let Some(aggregator) = &mut self.aggregator {
             if !call.keeps_name {
-                labels.drop_name(context.version);
+                labels.drop_name();
             }
             return aggregator.add(&labels, &self.buffer, context);
         }

@@ -1,6 +1,5 @@
 //! Evaluation times, and the text forms of timestamps and durations.
 
-use crate::context::Version;
 use crate::error::{Error, Result};
 use chrono::{DateTime, SecondsFormat};
 use std::ops::Range;
@@ -49,14 +48,13 @@ pub(crate) struct Window {
     pub range: i64,
     pub offset: i64,
     pub at: Option<i64>,
-    pub version: Version,
 }
 
 impl Window {
-    /// The inclusive bounds for an evaluation at `time`.
+    /// The inclusive bounds for an evaluation at `time`. A range is left-open.
     pub fn bounds(&self, time: i64) -> (i64, i64) {
         let end = self.at.unwrap_or(time) - self.offset;
-        (end - self.range + self.version.start_gap(), end)
+        (end - self.range + 1, end)
     }
 
     /// The inclusive bounds of all its positions on `grid`.

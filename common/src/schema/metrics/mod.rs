@@ -17,6 +17,8 @@ use std::time::Duration;
 
 const FOREVER: &str = "forever";
 const DAY_SECONDS: u64 = 86_400;
+/// The major version of Prometheus whose PromQL results all tables give.
+pub const PROMQL_VERSION: u8 = 3;
 /// The longest retention. Roll-ups that are kept `forever` have it too.
 pub const MAX_RETENTION: Duration = Duration::from_secs(200 * 365 * DAY_SECONDS);
 
@@ -30,7 +32,7 @@ pub struct MetricsSpec {
     /// The limit on active series. Default: 10,000,000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_series: Option<u64>,
-    /// The major version of Prometheus whose PromQL results the table gives: 2 or 3. Default: 3 for a new table, and else unchanged.
+    /// The major version of Prometheus whose PromQL results the table gives. The only value is 3, so the key has no effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promql_version: Option<u8>,
     /// Deduplication of Prometheus replicas. By default, the samples of all senders are stored.
@@ -187,9 +189,6 @@ impl MetricsSpec {
     pub(super) fn check(&self) -> Result<(), String> {
         if self.max_series == Some(0) {
             return Err("max_series must be at least 1".into());
-        }
-        if let Some(version) = self.promql_version.filter(|version| ![2, 3].contains(version)) {
-            return Err(format!("promql_version is {version}: write 2 or 3"));
         }
         self.deduplicate.iter().try_for_each(DeduplicateSpec::check)?;
         self.retention.iter().try_for_each(RetentionSpec::check)

@@ -40,7 +40,6 @@ export function metricsView(page, info) {
         ["Raw retention", retention?.raw ?? "forever"],
         ["Roll-ups", rollups(page.name, retention)],
         active.data ? ["Active series", usage(active.data.data.activeSeries, limit)] : ["Series limit", format.count(limit)],
-        ["PromQL results", `Prometheus ${info.data?.promql_version ?? 2}`],
         ["Replica label", spec.deduplicate && literal(spec.deduplicate.replica_label ?? "__replica__")],
         ["Remote write URL", isGateway && literal(`${SERVER_URL}${base}/api/v1/write`)],
         ["OTLP endpoint", isGateway && literal(`${SERVER_URL}${base}/api/v1/otlp`)],

@@ -5,23 +5,23 @@ use super::response::{Result, document, success};
 use super::source::Pages;
 use crate::metrics::PROMQL_SPLITS;
 use axum::response::Response;
-use promql::{Evaluation, Plan, Settings, Version, parse_duration, parse_time};
+use promql::{Evaluation, Plan, parse_duration, parse_time};
 
 /// From this many value visits on, a page takes longer than its handover to another thread.
 const PIPELINED_COST: usize = 10_000;
 
 pub async fn instant(context: Context) -> Result<Response> {
     let parameters = &context.parameters;
-    let (time, settings) = (parameters.optional("time", parse_time)?.unwrap_or(context.now), settings(&context)?);
-    let plan = parse(parameters.text("query")?, move |query| Plan::instant(query, time, settings)).await?;
+    let (time, lookback) = (parameters.optional("time", parse_time)?.unwrap_or(context.now), context.parameters.lookback()?);
+    let plan = parse(parameters.text("query")?, move |query| Plan::instant(query, time, lookback)).await?;
     evaluate(plan, context).await
 }
 
 pub async fn range(context: Context) -> Result<Response> {
     let parameters = &context.parameters;
     let (start, end) = (parameters.required("start", parse_time)?, parameters.required("end", parse_time)?);
-    let (step, settings) = (parameters.required("step", parse_duration)?, settings(&context)?);
-    let plan = parse(parameters.text("query")?, move |query| Plan::range(query, start, end, step, settings)).await?;
+    let (step, lookback) = (parameters.required("step", parse_duration)?, context.parameters.lookback()?);
+    let plan = parse(parameters.text("query")?, move |query| Plan::range(query, start, end, step, lookback)).await?;
     evaluate(plan, context).await
 }
 
@@ -29,11 +29,6 @@ pub async fn format(context: Context) -> Result<Response> {
     let query = context.parameters.text("query")?.to_owned();
     // Formatting takes time that is quadratic in the nesting.
     Ok(success(compute(usize::MAX, move || promql::format_query(&query)).await?.into()))
-}
-
-fn settings(context: &Context) -> Result<Settings> {
-    let version = if context.source.promql_version() == 2 { Version::V2 } else { Version::V3 };
-    Ok(Settings { version, lookback: context.parameters.lookback()? })
 }
 
 async fn evaluate(plan: Plan, Context { parameters, mut source, budget, .. }: Context) -> Result<Response> {

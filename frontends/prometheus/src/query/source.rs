@@ -36,11 +36,6 @@ impl Source {
         Ok(Self { reader, warnings: BTreeSet::new() })
     }
 
-    /// A table that does not exist yet will have version 3.
-    pub fn promql_version(&self) -> u8 {
-        self.reader.as_ref().map_or(3, |reader| reader.table().promql_version())
-    }
-
     pub fn raw(&self, selection: &Selection) -> Option<Part> {
         let reader = self.reader.as_ref()?;
         let start = reader.table().rollup_boundary().unwrap_or(Micros::MIN).0.max(selection.times.min);

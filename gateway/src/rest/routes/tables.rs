@@ -43,7 +43,7 @@ pub struct TableInfo {
     /// For a metrics table: earlier times have only roll-ups.
     #[serde(skip_serializing_if = "Option::is_none")]
     raw_samples_from: Option<String>,
-    /// For a metrics table: the major version of Prometheus whose PromQL results it gives.
+    /// For a metrics table: the major version of Prometheus whose PromQL results it gives. Always 3.
     #[serde(skip_serializing_if = "Option::is_none")]
     promql_version: Option<u8>,
     /// After a retention or GC rule was shortened: the time until which the hidden data is kept, and the change can be taken back.
@@ -98,7 +98,7 @@ impl TableInfo {
             open: tablets.iter().filter(|t| t.open).count(),
             watermark,
             raw_samples_from: table.sample_expiry.map(|expiry| expiry.sealed_before.to_rfc3339()),
-            promql_version: table.is_metrics().then(|| catalog.table_by_id(table.id).map_or(table, |stored| stored).promql_version()),
+            promql_version: table.is_metrics().then_some(common::schema::PROMQL_VERSION),
             grace_until: table.grace_at(SystemClock::shared().now()).map(|grace| grace.until.to_rfc3339()),
             history_from: catalog
                 .table_by_id(table.id)

@@ -13,8 +13,6 @@ use protocol::rpc::master::{ExpiryStep, Publish};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The PromQL version of a new table that names none.
-const NEWEST_PROMQL_VERSION: u8 = 3;
 /// How long a load of history keeps expired samples from compaction.
 const LOAD_PERIOD: Duration = Duration::from_secs(24 * 3600);
 /// The least time between two such periods. A sender that is always late would otherwise keep all samples forever.
@@ -112,12 +110,10 @@ fn follow_rollups(before: &ClusterState, state: &mut ClusterState, table: &Table
     Ok(())
 }
 
-/// Notes what the spec alone does not say: the PromQL version that stays in force, and from when each roll-up is complete.
+/// Notes what the spec alone does not say: from when each roll-up is complete.
 fn with_history_of_settings(before: &ClusterState, table: &Table, at: Micros) -> Table {
     let (old, mut table) = (before.tables.get(&table.id), table.clone());
-    let of_new_table = (old.is_none() && table.origins.is_empty()).then_some(NEWEST_PROMQL_VERSION);
-    let named = table.spec.metrics.as_ref().and_then(|metrics| metrics.promql_version);
-    table.default_promql_version = named.or(table.default_promql_version).or(of_new_table);
+    table.default_promql_version = Some(common::schema::PROMQL_VERSION);
     let Some(old) = old else { return table };
     let (had, expired) = (old.spec.rollups(), table.expired_before());
     let start = |(resolution, age): (Resolution, Duration)| {

@@ -1,7 +1,7 @@
 //! Aggregations that fold one series at a time into a state for each group and step.
 
 use crate::budget::Budget;
-use crate::context::{Context, Note, Notes, Version};
+use crate::context::{Context, Note, Notes};
 use crate::error::Result;
 use crate::histograms::arithmetic::HistogramSum;
 use crate::json::label_value;
@@ -52,12 +52,6 @@ impl State {
         if self.is_scaled { OVERFLOW_SCALE } else { 1.0 }
     }
 
-    fn update_mean(&mut self, value: f64) {
-        let count = f64::from(self.count);
-        // Dividing first avoids overflow. An infinite mean must not be subtracted from itself.
-        self.value += if self.value.is_infinite() { value } else { value / count - self.value / count };
-    }
-
     /// Welford's algorithm.
     fn update_variance(&mut self, value: f64) {
         let deviation = value - self.value;
@@ -65,18 +59,18 @@ impl State {
         self.residue += deviation * (value - self.value);
     }
 
-    fn result(&self, fold: Fold, version: Version) -> f64 {
+    fn result(&self, fold: Fold) -> f64 {
         let count = f64::from(self.count);
-        match (fold, version) {
+        match fold {
             _ if self.count == 0 => ABSENT,
-            (Fold::Sum, Version::V3) => self.value + self.residue,
-            (Fold::Avg, Version::V3) => (self.value / count + self.residue / count) / self.scale(),
-            (Fold::Sum | Fold::Avg | Fold::Min | Fold::Max, _) => self.value,
-            (Fold::Count, _) => count,
-            (Fold::Group, _) => 1.0,
-            (Fold::Stdvar | Fold::Stddev, Version::V3) if !self.value.is_finite() => f64::NAN,
-            (Fold::Stdvar, _) => self.residue / count,
-            (Fold::Stddev, _) => (self.residue / count).sqrt(),
+            Fold::Sum => self.value + self.residue,
+            Fold::Avg => (self.value / count + self.residue / count) / self.scale(),
+            Fold::Min | Fold::Max => self.value,
+            Fold::Count => count,
+            Fold::Group => 1.0,
+            Fold::Stdvar | Fold::Stddev if !self.value.is_finite() => f64::NAN,
+            Fold::Stdvar => self.residue / count,
+            Fold::Stddev => (self.residue / count).sqrt(),
         }
     }
 }
@@ -116,11 +110,11 @@ impl Group {
         Ok(())
     }
 
-    fn finish(mut self, fold: Fold, version: Version, notes: &mut Notes) -> Points {
+    fn finish(mut self, fold: Fold, notes: &mut Notes) -> Points {
         let mut points = Points::default();
         for (step, state) in self.floats.into_slots() {
             let Some((count, sum)) = self.histograms.remove(&step) else {
-                points.push_float(step, state.result(fold, version));
+                points.push_float(step, state.result(fold));
                 continue;
             };
             if state.count > 0 {
@@ -151,15 +145,13 @@ impl Aggregator {
         self.grouping.project(labels, &mut self.key);
         let group = self.groups.entry(&self.key, &mut context.budget)?;
         let (states, steps, budget) = (&mut group.floats, self.steps, &mut context.budget);
-        match (self.fold, context.version) {
-            (Fold::Sum, Version::V2) => states.update(points, steps, budget, folding(|state, value| state.value += value)),
-            (Fold::Sum, Version::V3) => states.update(points, steps, budget, folding(State::add_compensated)),
-            (Fold::Avg, Version::V2) => states.update(points, steps, budget, folding(State::update_mean)),
-            (Fold::Avg, Version::V3) => states.update(points, steps, budget, folding(State::add_without_overflow)),
-            (Fold::Min, _) => states.update(points, steps, budget, folding(|state, x| state.value = statistics::min(state.value, x))),
-            (Fold::Max, _) => states.update(points, steps, budget, folding(|state, x| state.value = statistics::max(state.value, x))),
-            (Fold::Stddev | Fold::Stdvar, _) => states.update(points, steps, budget, folding(State::update_variance)),
-            (Fold::Count | Fold::Group, _) => return states.update(points, steps, budget, |state, _| state.count += 1),
+        match self.fold {
+            Fold::Sum => states.update(points, steps, budget, folding(State::add_compensated)),
+            Fold::Avg => states.update(points, steps, budget, folding(State::add_without_overflow)),
+            Fold::Min => states.update(points, steps, budget, folding(|state, x| state.value = statistics::min(state.value, x))),
+            Fold::Max => states.update(points, steps, budget, folding(|state, x| state.value = statistics::max(state.value, x))),
+            Fold::Stddev | Fold::Stdvar => states.update(points, steps, budget, folding(State::update_variance)),
+            Fold::Count | Fold::Group => return states.update(points, steps, budget, |state, _| state.count += 1),
         }?;
         if points.has_histograms() {
             if matches!(self.fold, Fold::Sum | Fold::Avg) {
@@ -172,7 +164,7 @@ impl Aggregator {
 
     pub fn finish(self, context: &mut Context) -> Vector {
         let groups = self.groups.entries.into_iter();
-        groups.map(|(labels, group)| Row { labels, points: group.finish(self.fold, context.version, &mut context.notes) }).collect()
+        groups.map(|(labels, group)| Row { labels, points: group.finish(self.fold, &mut context.notes) }).collect()
     }
 
     pub fn apply(mut self, vector: Vector, context: &mut Context) -> Result<Vector> {

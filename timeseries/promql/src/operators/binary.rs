@@ -1,6 +1,6 @@
 //! Arithmetic, comparison and trim operators on two values.
 
-use crate::context::{Context, Note, Notes, Version};
+use crate::context::{Context, Note, Notes};
 use crate::error::Result;
 use crate::histograms::{arithmetic, estimates};
 use crate::syntax::Operator;
@@ -17,8 +17,8 @@ pub(crate) struct Binary {
 }
 
 impl Binary {
-    pub fn keeps_name(&self, version: Version) -> bool {
-        self.is_filter || self.operator.is_trim() || (self.operator == Operator::Atan2 && version == Version::V2)
+    pub fn keeps_name(&self) -> bool {
+        self.is_filter || self.operator.is_trim()
     }
 
     /// A comparison gives 0 or 1. `None` if the operator is not defined for these values.
@@ -42,7 +42,7 @@ impl Binary {
         map_values(&mut vector, &mut context.budget, |step, value| {
             self.output(self.compute(&value, &Value::Float(scalar[step]), notes)?, &value)
         })?;
-        if self.keeps_name(context.version) { Ok(vector) } else { drop_names(vector, context) }
+        if self.keeps_name() { Ok(vector) } else { drop_names(vector, context) }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Functions of histograms. A classic histogram is a set of float series with an `le` label, whose counts are cumulative.
 
-use crate::context::{Context, Note, Notes, Version, check_quantiles};
+use crate::context::{Context, Note, Notes, check_quantiles};
 use crate::error::Result;
 use crate::histograms::bins::{Bin, Kind};
 use crate::histograms::estimates;
@@ -8,7 +8,7 @@ use crate::statistics::out_of_range_quantile;
 use crate::vector::{ABSENT, Arguments, Groups, Points, Row, Sweep, Value, Vector, drop_names};
 use series_model::Histogram;
 
-/// In version 3, neighbouring counts with a smaller relative difference are equal but for rounding.
+/// Neighbouring counts with a smaller relative difference are equal but for rounding.
 const COUNT_TOLERANCE: f64 = 1e-12;
 
 /// A function of one native histogram.
@@ -76,7 +76,7 @@ impl Estimator {
                     points.iter().filter_map(|(at, value)| Some((at, self.of_native(value.histogram()?, arguments.at(at), notes))));
                 groups.push(&labels, (None, results.collect()), &mut context.budget)?;
             }
-            if points.floats().next().is_none() || (self == Self::Fraction && context.version == Version::V2) {
+            if points.floats().next().is_none() {
                 continue;
             }
             let Ok(bound) = labels.get("le").parse::<f64>() else {
@@ -128,7 +128,7 @@ fn collect_buckets(column: &[(usize, Value)], members: &[Member], buckets: &mut 
 fn make_monotonic(buckets: &mut [Bucket], context: &mut Context) {
     let mut highest = f64::NEG_INFINITY;
     for Bucket { count, .. } in buckets.iter_mut().filter(|bucket| !bucket.count.is_nan()) {
-        let is_rounding = context.version == Version::V3 && (*count - highest).abs() < COUNT_TOLERANCE * (count.abs() + highest.abs());
+        let is_rounding = (*count - highest).abs() < COUNT_TOLERANCE * (count.abs() + highest.abs());
         if !is_rounding {
             context.notes.extend((*count < highest).then_some(Note::FallingBuckets));
             highest = highest.max(*count);

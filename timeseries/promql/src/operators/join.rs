@@ -2,7 +2,7 @@
 
 use super::binary::Binary;
 use crate::budget::Budget;
-use crate::context::{Context, Version};
+use crate::context::Context;
 use crate::error::{Error, Result};
 use crate::labels::{Grouping, Labels};
 use crate::vector::{ABSENT, Groups, Points, Row, StepMap, Value, Vector, is_present, merge_duplicates, presence};
@@ -52,7 +52,7 @@ impl Join {
         for row in many {
             self.on.project(&row.labels, &mut key);
             for Segment { partner, output, matched } in self.probe(&row, &key, &mut index, context)? {
-                let labels = self.result_labels(&row.labels, &key, &index.labels[partner as usize], context.version);
+                let labels = self.result_labels(&row.labels, &key, &index.labels[partner as usize]);
                 for (rows, mut points) in [(&mut result, output), (&mut matches, matched)].into_iter().filter(|part| !part.1.is_empty()) {
                     points.shrink();
                     let row = Row { labels: labels.clone(), points };
@@ -94,9 +94,7 @@ impl Join {
 
     fn probe(&self, row: &Row, key: &Labels, index: &mut Index, context: &mut Context) -> Result<Vec<Segment>> {
         let Some(partners) = index.groups.get_mut(key) else { return Ok(Vec::new()) };
-        // Version 2 ignores the matches that a filter drops.
-        let counts_dropped = self.operator.is_filter && context.version == Version::V3;
-        let records_matches = counts_dropped && self.copied.as_ref().is_some_and(|copied| !copied.is_empty());
+        let records_matches = self.operator.is_filter && self.copied.as_ref().is_some_and(|copied| !copied.is_empty());
         let mut segments: Vec<Segment> = Vec::new();
         for (step, value) in row.points.iter() {
             let Some(Some(partner)) = partners.get_mut(step) else { continue };
@@ -104,7 +102,7 @@ impl Join {
                 if is_present(partner.float) { Value::Float(partner.float) } else { index.histograms[&(partner.row, step)].clone() };
             let Some(result) = self.operator.compute(&value, &other, &mut context.notes) else { continue };
             let output = self.operator.output(result, if self.operator.is_swapped { &other } else { &value });
-            if (output.is_some() || counts_dropped) && std::mem::replace(&mut partner.is_used, true) && self.copied.is_none() {
+            if (output.is_some() || self.operator.is_filter) && std::mem::replace(&mut partner.is_used, true) && self.copied.is_none() {
                 let labels = &index.labels[partner.row as usize];
                 return Err(Error::Execution(format!("multiple matches for labels {labels}: many-to-one matching needs group_left")));
             }
@@ -122,16 +120,13 @@ impl Join {
         Ok(segments)
     }
 
-    fn result_labels(&self, many: &Labels, key: &Labels, one: &Labels, version: Version) -> Labels {
+    fn result_labels(&self, many: &Labels, key: &Labels, one: &Labels) -> Labels {
         let name = if self.copied.is_some() || self.on.selects(NAME_LABEL) { many.name.clone() } else { String::new() };
         let mut labels = Labels { name, json: if self.copied.is_some() { &many.json } else { &key.json }.clone() };
-        if !self.operator.keeps_name(version) {
-            labels.drop_name(version);
+        if !self.operator.keeps_name() {
+            labels.drop_name();
         }
         self.copied.iter().flatten().for_each(|name| labels.set(name, &one.get(name)));
-        if version == Version::V2 && self.operator.operator.is_comparison() && !self.operator.is_filter {
-            labels.name.clear();
-        }
         labels
     }
 }

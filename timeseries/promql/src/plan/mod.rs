@@ -10,4 +10,3 @@ mod query;
 pub(crate) use operation::{Instruction, Operation, Shape};
 pub use operation::{Plan, Selection};
 pub(crate) use query::Query;
-pub use query::Settings;

@@ -1,7 +1,7 @@
 //! The operations of a plan.
 
 use super::query::Query;
-use crate::context::{Context, Notes, Version};
+use crate::context::{Context, Notes};
 use crate::error::Result;
 use crate::labels::{Grouping, Labels};
 use crate::operators::aggregate::{self, Aggregator};
@@ -87,13 +87,13 @@ pub(crate) enum Operation {
 
 impl Operation {
     /// Whether it drops or sets metric names; `None` if it passes them on.
-    pub(super) fn drops_names(&self, version: Version) -> Option<bool> {
+    pub(super) fn drops_names(&self) -> Option<bool> {
         use Transform::*;
         match self {
             Self::Transform(Relabel(target, _)) if target == NAME_LABEL => Some(false),
             Self::Transform(Map(_) | Statistic(_) | Estimate(_) | StepTime) => Some(true),
             Self::Scan(_, call, _) | Self::Transform(Subquery(call, _)) if !call.keeps_name => Some(true),
-            Self::Join(Join { operator, .. }) | Self::Transform(WithScalar(operator)) if !operator.keeps_name(version) => Some(true),
+            Self::Join(Join { operator, .. }) | Self::Transform(WithScalar(operator)) if !operator.keeps_name() => Some(true),
             _ => None,
         }
     }

@@ -1,11 +1,11 @@
 //! The walk over the syntax tree, which gives each node its evaluation times.
 
 use super::operation::{Instruction, Operation, Plan, Selection, Shape, Transform};
-use super::query::{Query, Settings};
-use crate::context::{Note, Notes, Version};
+use super::query::Query;
+use crate::context::{Note, Notes};
 use crate::error::{Error, Result};
 use crate::range::{RangeCall, RangeFunction};
-use crate::syntax::{Expr, Selector, Subquery, is_plain_label, parse};
+use crate::syntax::{Expr, Selector, Subquery, parse};
 use crate::time::{Grid, MINUTE, Window};
 use crate::vector::ABSENT;
 use series_model::InclusiveTimeRange;
@@ -21,8 +21,8 @@ const MAX_DEPTH: usize = 256;
 impl Plan {
     /// Plans an instant query. The arguments are results of [`parse_time`](crate::parse_time) and
     /// [`parse_duration`](crate::parse_duration).
-    pub fn instant(text: &str, time: i64, settings: Settings) -> Result<Self> {
-        let query = Query { expr: parse(text)?, settings, start: time, end: time, step: 0 };
+    pub fn instant(text: &str, time: i64, lookback: i64) -> Result<Self> {
+        let query = Query { expr: parse(text)?, lookback, start: time, end: time, step: 0 };
         let (mut planner, mut grid) = (Planner::new(&query), Grid { start: time, step: 1, len: 1 });
         let shape = match query.expr.unwrapped() {
             Expr::Text(text) => Shape::Text(text.clone()),
@@ -45,7 +45,7 @@ impl Plan {
     }
 
     /// Plans a range query.
-    pub fn range(text: &str, start: i64, end: i64, step: i64, settings: Settings) -> Result<Self> {
+    pub fn range(text: &str, start: i64, end: i64, step: i64, lookback: i64) -> Result<Self> {
         if end < start {
             return Err(Error::Invalid("the end of the query is before its start: swap them".into()));
         }
@@ -56,7 +56,7 @@ impl Plan {
         if steps > MAX_STEPS {
             return Err(Error::Invalid(format!("the query has {steps} steps, and the limit is 11,000 points per series: raise the step")));
         }
-        let (query, grid) = (Query { expr: parse(text)?, settings, start, end, step }, Grid { start, step, len: steps as usize + 1 });
+        let (query, grid) = (Query { expr: parse(text)?, lookback, start, end, step }, Grid { start, step, len: steps as usize + 1 });
         let (instructions, notes) = query.compile(grid)?;
         Ok(Self { query, instructions, notes, shape: Shape::Matrix, grid })
     }
@@ -158,8 +158,7 @@ impl<'a> Planner<'a> {
 
     /// Annotates a use of the metric name, if an instruction from `first` on drops it and no later one sets it.
     pub fn expect_names(&mut self, first: usize) {
-        let version = self.query.settings.version;
-        if self.instructions[first..].iter().rev().find_map(|instruction| instruction.operation.drops_names(version)) == Some(true) {
+        if self.instructions[first..].iter().rev().find_map(|instruction| instruction.operation.drops_names()) == Some(true) {
             self.notes.insert(Note::DroppedName);
         }
     }
@@ -167,12 +166,7 @@ impl<'a> Planner<'a> {
     /// The name of a label that a function creates.
     pub fn label_name(&self, expr: &Expr) -> Result<String> {
         let name = string(expr)?;
-        let advice = match self.query.settings.version {
-            _ if name.is_empty() => "it must not be empty",
-            Version::V2 if !is_plain_label(&name) => "use letters, digits and underscores, or set the table's promql_version to 3",
-            _ => return Ok(name),
-        };
-        Err(Error::Execution(format!("invalid label name {name:?}: {advice}")))
+        if name.is_empty() { Err(Error::Execution("invalid label name \"\": it must not be empty".into())) } else { Ok(name) }
     }
 }
 

@@ -1,24 +1,15 @@
 //! A parsed query with its parameters, and the constant expressions that depend only on those.
 
-use crate::context::Version;
 use crate::error::{Error, Result};
 use crate::operators::pointwise;
 use crate::syntax::{At, Expr, Operator, Shift};
 use crate::time::{MAX_DURATION, MILLISECOND, Window, from_seconds, seconds};
 
-/// The settings that decide a query's result.
-#[derive(Clone, Copy, Debug)]
-pub struct Settings {
-    /// The language version of the table.
-    pub version: Version,
-    /// How far an instant selector looks back for a sample. It must be positive.
-    pub lookback: i64,
-}
-
 #[derive(Debug)]
 pub(crate) struct Query {
     pub(super) expr: Expr,
-    pub settings: Settings,
+    /// How far an instant selector looks back for a sample. It must be positive.
+    pub(super) lookback: i64,
     pub(super) start: i64,
     pub(super) end: i64,
     /// 0 in an instant query.
@@ -40,14 +31,14 @@ impl Query {
 
     /// Without a range, the window is the lookback.
     pub(super) fn window(&self, range: Option<&Expr>, shift: &Shift) -> Result<Window> {
-        let range = range.map_or(Ok(self.settings.lookback), |range| self.positive_duration(range))?;
+        let range = range.map_or(Ok(self.lookback), |range| self.positive_duration(range))?;
         let offset = shift.offset.as_ref().map_or(Ok(0), |offset| self.duration(offset))?;
         let at = shift.at.map(|at| match at {
             At::Start => self.start,
             At::End => self.end,
             At::Time(time) => time,
         });
-        Ok(Window { range, offset, at, version: self.settings.version })
+        Ok(Window { range, offset, at })
     }
 
     pub(super) fn positive_duration(&self, expr: &Expr) -> Result<i64> {

@@ -1,7 +1,6 @@
 //! Range functions over raw floats.
 
 use super::function::RangeFunction;
-use crate::context::Version;
 use crate::statistics::{self, is_constant, quantile, sum};
 use crate::time::seconds;
 use crate::vector::{ABSENT, is_present};
@@ -14,7 +13,6 @@ pub(super) struct Position {
     pub bounds: (i64, i64),
     /// The evaluation time.
     pub now: i64,
-    pub version: Version,
 }
 
 /// The raw floats in one position of a window.
@@ -58,7 +56,7 @@ impl Frame<'_> {
             Stdvar => statistics::variance(values),
             Stddev => statistics::variance(values).sqrt(),
             Quantile => quantile(a, &mut values.to_vec()),
-            Mad if self.at.version == Version::V3 && values.iter().any(|value| value.is_nan()) => f64::NAN,
+            Mad if values.iter().any(|value| value.is_nan()) => f64::NAN,
             Mad => median_absolute_deviation(values.to_vec()),
             Changes => values.windows(2).filter(|pair| has_changed(pair[0], pair[1])).count() as f64,
             Resets => self.resets_inside().count() as f64,
@@ -114,17 +112,14 @@ impl Change {
     /// The factor that extends the change to each bound that is about one sample interval away, and otherwise by half an interval.
     #[inline]
     pub fn factor(&self, function: RangeFunction, at: Position) -> f64 {
-        let (start, end) = (at.bounds.0 - at.version.start_gap(), at.bounds.1);
+        let (start, end) = (at.bounds.0 - 1, at.bounds.1);
         let covered = seconds(self.times.1 - self.times.0);
         let interval = covered / (self.count - 1.0);
         let extension = |gap: f64| if gap < interval * 1.1 { gap } else { interval / 2.0 };
         // A counter cannot have been negative.
         let is_rising_counter = function != RangeFunction::Delta && self.amount > 0.0 && self.first >= 0.0;
         let since_zero = if is_rising_counter { covered * (self.first / self.amount) } else { f64::INFINITY };
-        let lead = match at.version {
-            Version::V2 => extension(seconds(self.times.0 - start).min(since_zero)),
-            Version::V3 => extension(seconds(self.times.0 - start)).min(since_zero),
-        };
+        let lead = extension(seconds(self.times.0 - start)).min(since_zero);
         let scale = (covered + lead + extension(seconds(end - self.times.1))) / covered;
         if function == RangeFunction::Rate { scale / seconds(end - start) } else { scale }
     }

@@ -122,7 +122,7 @@ impl SlidingWindow {
         for step in steps {
             context.budget.check()?;
             let now = self.grid.time(step);
-            let at = Position { bounds: window.bounds(now), now, version: window.version };
+            let at = Position { bounds: window.bounds(now), now };
             let times = in_floats.advance(&series.times, at, |time| (*time, *time));
             let floats = Frame { times, values: &series.values[in_floats.0.clone()], resets: &resets, at };
             let histograms = in_histograms.advance(&series.histograms, at, |sample| (sample.time, sample.time));
@@ -148,7 +148,7 @@ impl SlidingWindow {
         for step in steps.clone() {
             context.budget.check()?;
             let now = grid.time(step);
-            let at = Position { bounds: window.bounds(now), now, version: window.version };
+            let at = Position { bounds: window.bounds(now), now };
             if at.bounds.1 >= first_sample {
                 return Ok(step..steps.end);
             }

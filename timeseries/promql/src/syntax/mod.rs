@@ -12,5 +12,4 @@ mod tree;
 pub(crate) use parser::parse;
 pub use parser::parse_selector;
 pub use printer::format_query;
-pub(crate) use scanner::is_plain_label;
 pub(crate) use tree::{At, BinaryExpr, Call, Expr, LabelList, Operator, Selector, Shift, Subquery};

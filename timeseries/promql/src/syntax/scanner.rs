@@ -17,7 +17,7 @@ pub(super) struct Scanner<'a> {
 }
 
 /// Whether a label name needs no quotes.
-pub(crate) fn is_plain_label(name: &str) -> bool {
+pub(super) fn is_plain_label(name: &str) -> bool {
     name.starts_with(|c: char| !c.is_ascii_digit()) && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 

@@ -28,7 +28,7 @@ fn the_count_of_a_histogram_behaves_like_a_float() {
         let (floats, histograms) = ([stored("a", &samples, boundary)], [histograms(&samples, boundary)]);
         for name in "rate increase irate delta sum_over_time avg_over_time first_over_time last_over_time count_over_time".split(' ') {
             let (text, outer) = (format!("{name}(x[{range}m])"), if name == "count_over_time" { "" } else { "histogram_count" });
-            let (expected, actual) = (value(V3, &text, time, &floats), value(V3, &format!("{outer}({text})"), time, &histograms));
+            let (expected, actual) = (value(&text, time, &floats), value(&format!("{outer}({text})"), time, &histograms));
             assert!(is_close(expected.0, actual.0), "{text} at {time}: {expected:?}, {actual:?}");
             assert!(expected.1 == actual.1 || name == "delta", "{text} at {time}");
         }
@@ -47,7 +47,7 @@ fn estimates_interpolate_on_a_logarithmic_scale() {
         ("histogram_sum(-x / 4)", -4.0),
         ("histogram_stdvar(x)", 9.0 - 6.0 * 2_f64.sqrt()),
     ] {
-        assert!(is_close(value(V3, text, 0, &data).0, Some(expected)), "{text}");
+        assert!(is_close(value(text, 0, &data).0, Some(expected)), "{text}");
     }
 }
 
@@ -63,6 +63,6 @@ fn a_series_can_change_its_type() {
         assert_eq!((&series["histograms"], &series["values"]), (&json!([histogram]), &json!([[1, "5"]])));
     }
     for (name, expected) in [("rate", None), ("resets", Some(1.0)), ("count_over_time", Some(2.0)), ("min_over_time", Some(5.0))] {
-        assert_eq!(value(V3, &format!("{name}(x[1m])"), 9 * SECOND, &data), (expected, expected.is_none()), "{name}");
+        assert_eq!(value(&format!("{name}(x[1m])"), 9 * SECOND, &data), (expected, expected.is_none()), "{name}");
     }
 }

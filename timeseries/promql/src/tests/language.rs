@@ -1,4 +1,4 @@
-//! The syntax, and the differences between the versions.
+//! The syntax, and the results in which Prometheus 3 differs from Prometheus 2.
 
 use super::*;
 
@@ -10,14 +10,14 @@ fn additions_of_prometheus_3() {
         ("mad_over_time(x[1m])", 3.0),
         ("ts_of_max_over_time(x[1m])", 40.0),
         ("ts_of_min_over_time(x[1m])", 30.0),
-        ("double_exponential_smoothing(x[30s], 0.5, 0.5)", 9.5),
+        ("double_exponential_smoothing(x[31s], 0.5, 0.5)", 9.5),
         (r#"{"x", "host"=~"\\Qa\\E"} offset 0s * 1m"#, 120.0),
         ("count_over_time(x[max_of(step(), 5s) * (2 + 3)])", 2.0),
         ("x offset (5s) * 2 @ 40", 1.0),
         ("x offset -(10s - 1m / 2) * 1_000", 9000.0),
         ("count_over_time(x[5000000000ms])", 5.0),
     ] {
-        assert_eq!(value(V2, text, MINUTE, &[stored("a", &samples, 0)]), (Some(expected), false), "{text}");
+        assert_eq!(value(text, MINUTE, &[stored("a", &samples, 0)]), (Some(expected), false), "{text}");
     }
     let data = ["n10", "n9", "o"].map(|host| stored(host, &samples, 0));
     for (text, host) in [("limitk(1, sort_by_label(x, 'host'))", "n9"), ("limitk(1, sort_by_label_desc(x, 'host'))", "o")] {
@@ -27,26 +27,24 @@ fn additions_of_prometheus_3() {
 }
 
 #[test]
-fn each_version_has_its_own_results() {
+fn results_are_those_of_prometheus_3() {
     let counter = [stored("a", &[(MINUTE, 1.0), (2 * MINUTE, 2.0), (3 * MINUTE, 3.0)], 0)];
     let terms = [("a", 1e100), ("b", 3.0), ("c", -1e100)].map(|(host, value)| stored(host, &[(0, value)], 0));
     for (text, data, expected) in [
-        ("sum_over_time(x[1m])", &counter[..], [Some(5.0), Some(3.0)]),
-        ("count_over_time(vector(1)[5m:1m])", &counter[..], [Some(6.0), Some(5.0)]),
-        ("x offset -5m", &counter[..], [Some(3.0), None]),
-        ("increase(x[10m])", &counter[..], [Some(3.0), Some(2.5)]),
-        ("sum(x)", &terms[..], [Some(0.0), Some(3.0)]),
-        ("avg(x)", &terms[..], [Some(0.0), Some(1.0)]),
-        ("stdvar(x / 0) == bool 0", &counter[..], [Some(1.0), Some(0.0)]),
+        ("sum_over_time(x[1m])", &counter[..], Some(3.0)),
+        ("count_over_time(vector(1)[5m:1m])", &counter[..], Some(5.0)),
+        ("x offset -5m", &counter[..], None),
+        ("increase(x[10m])", &counter[..], Some(2.5)),
+        ("sum(x)", &terms[..], Some(3.0)),
+        ("avg(x)", &terms[..], Some(1.0)),
+        ("stdvar(x / 0) == bool 0", &counter[..], Some(0.0)),
     ] {
-        assert_eq!([V2, V3].map(|settings| value(settings, text, 3 * MINUTE, data).0), expected, "{text}");
+        assert_eq!(value(text, 3 * MINUTE, data).0, expected, "{text}");
     }
-    for (text, is_valid) in [
-        ("x > on () vector(5)", [true, false]),
-        ("x > on () group_left (host) vector(5)", [true, false]),
-        ("count_values('é.1', x)", [false, true]),
-    ] {
-        assert_eq!([V2, V3].map(|settings| query_as(settings, text, 0, &terms).is_ok()), is_valid, "{text}");
+    for (text, is_valid) in
+        [("x > on () vector(5)", false), ("x > on () group_left (host) vector(5)", false), ("count_values('é.1', x)", true)]
+    {
+        assert_eq!(query(text, 0, &terms).is_ok(), is_valid, "{text}");
     }
     for (text, key) in [
         ("rate(x[5m])", "infos"),
@@ -54,7 +52,7 @@ fn each_version_has_its_own_results() {
         ("x and label_join(x, '__unit__', '', 'host')", "infos"),
         ("quantile(2, x)", "warnings"),
     ] {
-        assert_eq!([V2, V3].map(|settings| query_as(settings, text, 3 * MINUTE, &counter).unwrap().get(key).is_some()), [false, true]);
+        assert!(query(text, 3 * MINUTE, &counter).unwrap().get(key).is_some(), "{text}");
     }
 }
 

@@ -4,7 +4,7 @@ use super::*;
 
 /// The text of the response, and the number of splits.
 fn graph(text: &str, steps: i64, data: &[StoredSeries], pool_bytes: usize) -> (String, usize) {
-    let plan = Plan::range(text, 0, steps * MINUTE, MINUTE, V3).unwrap();
+    let plan = Plan::range(text, 0, steps * MINUTE, MINUTE, DEFAULT_LOOKBACK).unwrap();
     let (document, splits) = run(plan, data, Budget::new(&MemoryPool::new(pool_bytes))).expect(text);
     (String::from_utf8_lossy(document.as_ref()).into_owned(), splits)
 }
@@ -39,8 +39,7 @@ fn pieces_give_the_result_of_the_whole_range() {
 fn queries_share_memory_until_their_responses_are_dropped() {
     let data: Vec<_> = (0..200).map(|host| stored(&host.to_string(), &[(0, 1.0)], 0)).collect();
     let pool = MemoryPool::new(1 << 20);
-    let range =
-        |text, data| run(Plan::range(text, 0, 1000 * SECOND, SECOND, Settings { lookback: HOUR, ..V3 }).unwrap(), data, Budget::new(&pool));
+    let range = |text, data| run(Plan::range(text, 0, 1000 * SECOND, SECOND, HOUR).unwrap(), data, Budget::new(&pool));
     assert!(range("x", &data[..]).unwrap_err().to_string().contains("more than 1 MiB"));
     assert!(range("avg(max_over_time(x[1h]))", &data[..]).is_ok(), "an aggregation does not retain its input");
     let response = range("x", &data[..50]).unwrap();
@@ -53,5 +52,5 @@ fn queries_share_memory_until_their_responses_are_dropped() {
 fn a_cancelled_query_stops() {
     let budget = Budget::new(&MemoryPool::new(1 << 20));
     drop(budget.cancel_on_drop());
-    assert_eq!(run(Plan::instant("x", 0, V3).unwrap(), &[], budget).unwrap_err(), Error::Cancelled);
+    assert_eq!(run(Plan::instant("x", 0, DEFAULT_LOOKBACK).unwrap(), &[], budget).unwrap_err(), Error::Cancelled);
 }

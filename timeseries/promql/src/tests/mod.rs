@@ -13,9 +13,6 @@ use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use series_model::{HOUR, Rollup, STALE_NAN, Series, hour_start, labels, matches_all};
 
-const V2: Settings = Settings { version: Version::V2, lookback: DEFAULT_LOOKBACK };
-const V3: Settings = Settings { version: Version::V3, ..V2 };
-
 /// The series `x{host=...}`, rolled up before `boundary`.
 fn stored(host: &str, samples: &[(i64, f64)], boundary: i64) -> StoredSeries {
     let (old, recent) = samples.split_at(samples.partition_point(|sample| sample.0 < boundary));
@@ -39,18 +36,14 @@ fn run(plan: Plan, data: &[StoredSeries], budget: Budget) -> Result<(Document, u
     Ok((evaluation.finish(usize::MAX, Default::default())?, splits))
 }
 
-fn query_as(settings: Settings, text: &str, time: i64, data: &[StoredSeries]) -> Result<Value> {
-    let (document, _) = run(Plan::instant(text, time, settings)?, data, Budget::new(&MemoryPool::new(64 << 20)))?;
+fn query(text: &str, time: i64, data: &[StoredSeries]) -> Result<Value> {
+    let (document, _) = run(Plan::instant(text, time, DEFAULT_LOOKBACK)?, data, Budget::new(&MemoryPool::new(64 << 20)))?;
     Ok(serde_json::from_slice(document.as_ref()).unwrap())
 }
 
-fn query(text: &str, time: i64, data: &[StoredSeries]) -> Result<Value> {
-    query_as(V3, text, time, data)
-}
-
 /// The first value, and whether the response has a warning.
-fn value(settings: Settings, text: &str, time: i64, data: &[StoredSeries]) -> (Option<f64>, bool) {
-    let response = query_as(settings, text, time, data).unwrap();
+fn value(text: &str, time: i64, data: &[StoredSeries]) -> (Option<f64>, bool) {
+    let response = query(text, time, data).unwrap();
     (response["data"]["result"][0]["value"][1].as_str().map(|text| text.parse().unwrap()), response.get("warnings").is_some())
 }
 

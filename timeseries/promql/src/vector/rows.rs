@@ -139,7 +139,7 @@ pub(crate) fn drop_names(mut vector: Vector, context: &mut Context) -> Result<Ve
     let mut may_collide = vector.iter().any(|row| row.labels.name != vector[0].labels.name);
     for Row { labels, .. } in &mut vector {
         let length = labels.json.len();
-        labels.drop_name(context.version);
+        labels.drop_name();
         may_collide |= labels.json.len() != length;
     }
     if may_collide { merge_duplicates(vector, &mut context.budget) } else { Ok(vector) }
