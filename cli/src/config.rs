@@ -5,7 +5,7 @@ use anyhow::Result;
 use clap::{Subcommand, ValueEnum};
 use protocol::config::{GatewayConfig, MasterConfig, TabletServerConfig};
 use reqwest::Url;
-use serde_yaml_ng::Value;
+use serde_json::Value;
 use std::fmt::Write;
 use std::process::ExitCode;
 use unicode_width::UnicodeWidthStr;
@@ -77,7 +77,7 @@ fn of<T>(role: Role, master: fn() -> T, tabletserver: fn() -> T, gateway: fn() -
 }
 
 fn show<T: RoleConfig>(settings: &Settings<T>) -> Result<String> {
-    redacted(serde_yaml_ng::to_value(settings.config()?)?)
+    redacted(serde_json::to_value(settings.config()?)?)
 }
 
 /// The settings as YAML. Secrets are in files, except that the path of a webhook is often its credential.
@@ -86,7 +86,7 @@ fn redacted(mut settings: Value) -> Result<String> {
         let origin = Url::parse(webhook).map(|url| format!("{}/", url.origin().ascii_serialization()));
         *webhook = format!("{}<redacted>", origin.unwrap_or_default());
     }
-    Ok(serde_yaml_ng::to_string(&settings)?)
+    Ok(derived::definition::yaml::write(&settings)?)
 }
 
 /// Settings that have a default are commented out.

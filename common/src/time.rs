@@ -3,6 +3,7 @@
 mod text;
 mod timing;
 
+pub(crate) use text::parse_iso_date;
 pub use text::{TimeOfDay, split_date};
 pub use timing::Timing;
 
@@ -50,42 +51,22 @@ impl Micros {
         }
     }
 
-    /// Parses a date with an optional time of day and offset, in the forms of [`split_date`] and [`TimeOfDay::parse`].
+    /// Parses a date with an optional time of day and offset, in the forms of [`split_date`] and [`TimeOfDay::parse`]. A year outside
+    /// 0 to 9999 has a sign, as in `+12345-01-31`.
     ///
     /// A time without an offset is UTC. Digits beyond microseconds are dropped.
     ///
     /// # Errors
     /// A sentence that quotes `text` and names the accepted forms.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let parsed = split_date(text.trim()).and_then(|(date, rest)| Some(TimeOfDay::parse(rest)?.on(date)));
-        parsed
-            .or_else(|| Self::parse_iso(text))
-            .ok_or_else(|| format!("'{text}' is not a time: write RFC 3339 (2026-01-31T12:00:00Z) or a date (2026-01-31)"))
+        text::parse(text).ok_or_else(|| format!("'{text}' is not a time: write RFC 3339 (2026-01-31T12:00:00Z) or a date (2026-01-31)"))
     }
 
     /// Parses only RFC 3339 (any offset), `YYYY-MM-DD[ T]HH:MM[:SS[.fraction]]` (UTC) and `YYYY-MM-DD` (UTC midnight).
     #[must_use]
     pub fn parse_iso(text: &str) -> Option<Self> {
-        use chrono::{DateTime, NaiveDate, NaiveDateTime};
-        if !begins_with_year(text) {
-            return None;
-        }
-        if let Ok(t) = DateTime::parse_from_rfc3339(text) {
-            return Some(Self(t.timestamp_micros()));
-        }
-        let forms = ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%dT%H:%M", "%Y-%m-%d %H:%M"];
-        let time = forms.iter().find_map(|form| NaiveDateTime::parse_from_str(text, form).ok());
-        let time = time.or_else(|| NaiveDate::parse_from_str(text, "%Y-%m-%d").ok()?.and_hms_opt(0, 0, 0))?;
-        Some(Self(time.and_utc().timestamp_micros()))
+        text::parse(text).filter(|_| text::is_iso(text))
     }
-}
-
-/// Whether a text begins with a year of at least four digits. A calendar's `%Y` takes fewer, and would read `15-01-26` as a day of the
-/// year 15.
-#[must_use]
-pub fn begins_with_year(text: &str) -> bool {
-    let year = text.trim_start().trim_start_matches(['+', '-']);
-    year.bytes().take_while(u8::is_ascii_digit).count() >= 4
 }
 
 impl fmt::Display for Micros {
@@ -231,6 +212,22 @@ mod tests {
         }
         assert_eq!(Micros::parse("2016-02-01").unwrap(), Micros::parse("2016-02-01T01:00:00+01:00").unwrap());
         assert!(Micros::parse("yesterday").unwrap_err().contains("yesterday"));
+    }
+
+    #[test]
+    fn iso_forms_are_told_from_other_times() {
+        for (text, instant) in [
+            ("2026-1-5 9:5", "2026-01-05T09:05:00Z"),
+            ("2016-12-31t23:59:60.5z", "2017-01-01T00:00:00.500Z"),
+            ("2026-01-15 10:00:00-01:30", "2026-01-15T11:30:00Z"),
+            ("+12345-01-31T10:00:00Z", "+12345-01-31T10:00:00Z"),
+            ("-0001-12-31", "-0001-12-31T00:00:00Z"),
+        ] {
+            assert_eq!(Micros::parse_iso(text).map(Micros::to_rfc3339).as_deref(), Some(instant));
+        }
+        for text in ["20260115T090000Z", "15-Jan-2026", "2026/01/15", "2026-01-15T09:00Z", "2026-01-15T09:00:00+01", "2026-01-15 9:00 PM"] {
+            assert!(Micros::parse(text).is_ok() && Micros::parse_iso(text).is_none(), "{text}");
+        }
     }
 
     #[test]

@@ -73,7 +73,7 @@ pub async fn run(AuthArgs { command, json, url }: AuthArgs) -> Result<ExitCode> 
         AuthCommand::Quota(command) => quotas::run(command, &client, json).await?,
         AuthCommand::Roles => {
             let policy: Value = client.get(&["auth", "roles"]).await?;
-            print!("{}", if json { format!("{policy:#}\n") } else { serde_yaml_ng::to_string(&policy)? });
+            print!("{}", if json { format!("{policy:#}\n") } else { derived::definition::yaml::write(&policy)? });
         }
         AuthCommand::Audit { principal, kind, limit } => {
             let query = [("principal", principal), ("kind", kind), ("limit", Some(limit.to_string()))];

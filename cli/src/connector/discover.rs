@@ -25,7 +25,7 @@ pub struct DiscoverArgs {
     #[arg(long)]
     name: Option<String>,
     /// Capture only these tables, collections or topics. A trailing `*` matches any ending.
-    #[arg(long, alias = "table", value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',')]
     tables: Vec<String>,
     /// The environment variable with the password. Default: STELE_SECRET_ and the source's name in capitals, if that is set.
     #[arg(long, value_name = "VARIABLE")]
@@ -222,6 +222,6 @@ fn unique(mut name: String, taken: &mut BTreeSet<String>) -> String {
 /// A YAML scalar that is safe in any position.
 fn scalar(text: &str) -> String {
     let is_word = text.chars().all(|c| c.is_ascii_alphanumeric() || "_.".contains(c));
-    let is_plain = is_word && serde_yaml_ng::from_str::<serde_yaml_ng::Value>(text).is_ok_and(|value| value.is_string());
+    let is_plain = is_word && derived::definition::yaml::read::<serde_json::Value>("", text).is_ok_and(|value| value.is_string());
     if is_plain { text.to_owned() } else { serde_json::json!(text).to_string() }
 }

@@ -70,7 +70,7 @@ impl Draft {
 
     /// Adds a YAML file.
     pub fn add_yaml(&mut self, path: String, yaml: &Value) -> Result<()> {
-        self.files.insert(path, serde_yaml_ng::to_string(yaml)?);
+        self.files.insert(path, derived::definition::yaml::write(yaml)?);
         Ok(())
     }
 

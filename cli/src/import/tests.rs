@@ -44,7 +44,7 @@ fn import(nodes: Vec<(String, Value)>) -> Draft {
 }
 
 fn yaml(draft: &Draft, path: &str) -> Value {
-    serde_yaml_ng::from_str(&draft.files[path]).unwrap()
+    derived::definition::yaml::read("", &draft.files[path]).unwrap()
 }
 
 fn sql<'a>(draft: &'a Draft, name: &str) -> &'a str {

@@ -73,7 +73,7 @@ fn yaml(spec: &TableSpec) -> Result<String> {
     if let Some(columns) = fields.get_mut("columns") {
         *columns = Value::Object(spec.columns.iter().map(|column| (column.name.clone(), Value::from(column.ty.to_string()))).collect());
     }
-    Ok(serde_yaml_ng::to_string(&fields)?)
+    Ok(derived::definition::yaml::write(&fields)?)
 }
 
 /// `Sales 2026.csv.gz` gives `raw.sales_2026`.

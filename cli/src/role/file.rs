@@ -3,11 +3,13 @@
 use super::schema::Field;
 use anyhow::{Context, Result, anyhow, bail};
 use derived::definition::yaml::{self, Places};
-use serde_yaml_ng::{Mapping, Value};
 use std::path::{Path, PathBuf};
 
 /// The minimum Jaro-Winkler similarity for a "did you mean" suggestion.
 const MIN_SIMILARITY: f64 = 0.8;
+
+/// Values by the name of their setting.
+pub type Mapping = serde_json::Map<String, serde_json::Value>;
 
 /// A file of settings, all of which exist.
 #[derive(Clone, Debug, Default)]
@@ -31,8 +33,7 @@ impl SettingsFile {
         Ok(file)
     }
 
-    fn check(&self, key: &Value, role: &str, fields: &[Field]) -> Result<()> {
-        let Some(name) = key.as_str() else { bail!("{}: a setting name must be a string, not {key:?}", self.path.display()) };
+    fn check(&self, name: &str, role: &str, fields: &[Field]) -> Result<()> {
         if fields.iter().any(|f| f.name == name) {
             return Ok(());
         }

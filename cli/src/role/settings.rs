@@ -3,15 +3,16 @@
 //!
 //! Options, variables and what is asked of a file are made from the schema, so that each setting is defined once.
 
-use super::file::SettingsFile;
+use super::file::{Mapping, SettingsFile};
 use super::fit;
 use super::schema::{Field, Kind, RoleConfig, SettingList, fields};
 use anyhow::{Result, anyhow};
 use clap::builder::PossibleValuesParser;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
+use derived::definition::yaml::Node;
 use protocol::config::{GatewayConfig, MasterConfig, TabletServerConfig};
-use serde_yaml_ng::{Mapping, Value};
+use serde_json::Value;
 use std::marker::PhantomData;
 use std::path::PathBuf;
 
@@ -55,7 +56,7 @@ impl<T: RoleConfig> Settings<T> {
         let layers = self.layers()?;
         let config: T = layers.resolve(&Mapping::new())?;
         let Some(process) = config.process() else { return Ok(config) };
-        let fitted: Mapping = fit::defaults(process)?.into_iter().map(|(name, value)| (Value::from(name), Value::from(value))).collect();
+        let fitted: Mapping = fit::defaults(process)?.into_iter().map(|(name, value)| (name.into(), Value::from(value))).collect();
         layers.resolve(&fitted)
     }
 }
@@ -90,7 +91,7 @@ impl Layers {
                 settings.insert(name.into(), value.clone());
             }
         }
-        serde_path_to_error::deserialize(Value::Mapping(settings.clone())).map_err(|e| {
+        serde_path_to_error::deserialize(Node(&settings.clone().into())).map_err(|e| {
             let (path, message) = (e.path().to_string(), e.into_inner().to_string());
             let name = path.split(['.', '[']).next().filter(|name| !name.is_empty());
             self.explain(name.or_else(|| flattened_cause::<T>(&settings, &message)).unwrap_or_default(), &message)
@@ -115,10 +116,10 @@ impl Layers {
 
 /// An error in a flattened struct has no path. Its cause is the last setting without which the error changes.
 fn flattened_cause<'a, T: RoleConfig>(settings: &'a Mapping, message: &str) -> Option<&'a str> {
-    let (names, mut rest) = (settings.keys().filter_map(Value::as_str).collect::<Vec<_>>(), settings.clone());
+    let (names, mut rest) = (settings.keys().map(String::as_str).collect::<Vec<_>>(), settings.clone());
     names.into_iter().rfind(|name| {
         rest.shift_remove(*name);
-        serde_yaml_ng::from_value::<T>(Value::Mapping(rest.clone())).err().is_none_or(|e| e.to_string() != message)
+        T::deserialize(Node(&rest.clone().into())).err().is_none_or(|e| e.to_string() != message)
     })
 }
 
@@ -141,10 +142,10 @@ fn argument(field: &Field) -> Arg {
 }
 
 /// A value as it is written after an option.
-fn shown(value: &serde_json::Value) -> String {
+fn shown(value: &Value) -> String {
     match value {
-        serde_json::Value::String(text) => text.clone(),
-        serde_json::Value::Array(all) => all.iter().map(shown).collect::<Vec<_>>().join(","),
+        Value::String(text) => text.clone(),
+        Value::Array(all) => all.iter().map(shown).collect::<Vec<_>>().join(","),
         other => other.to_string(),
     }
 }

@@ -1,5 +1,6 @@
 //! The settings of `stele up`: those of all three roles in one list, without the ones that connect processes.
 
+use super::file::Mapping;
 use super::fit::{self, Process, UP_BUFFER_BYTES};
 use super::frontends::LOCAL_PG_ADDRESS;
 use super::schema::{Field, Kind, SettingList, fields};
@@ -7,7 +8,7 @@ use super::settings::{FILE, Layers, Settings};
 use anyhow::{Result, ensure};
 use clap::Command;
 use protocol::config::{GatewayConfig, LogKind, MasterConfig, TabletServerConfig};
-use serde_yaml_ng::{Mapping, Value};
+use serde_json::Value;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
@@ -47,7 +48,7 @@ impl UpConfig {
         for (name, value) in [("data_dir", DEFAULT_DIR), ("store", ""), ("name", DEFAULT_NAME)] {
             defaults.insert(name.into(), value.into());
         }
-        defaults.insert("masters".into(), Value::Sequence(Vec::new()));
+        defaults.insert("masters".into(), Value::Array(Vec::new()));
         let runs = layers.resolve::<GatewayConfig>(&defaults)?.runs;
         let buffers = [("memtable_bytes", UP_BUFFER_BYTES), ("write_buffer_bytes", UP_BUFFER_BYTES)];
         for (name, value) in buffers.into_iter().chain(fit::defaults(Process::Up { runs })?) {
@@ -63,12 +64,11 @@ impl UpConfig {
 
     /// The value of each setting, as a settings file would hold it. `store` and `log` are left out unless they were given.
     pub fn values(&self) -> Result<Mapping> {
-        let roles =
-            [serde_yaml_ng::to_value(&self.gateway)?, serde_yaml_ng::to_value(&self.server)?, serde_yaml_ng::to_value(&self.master)?];
+        let roles = [serde_json::to_value(&self.gateway)?, serde_json::to_value(&self.server)?, serde_json::to_value(&self.master)?];
         let is_open = |name: &str| (name == "store" && self.store.is_none()) || (name == "log" && self.log.is_none());
-        let entry = |field: Field| -> Option<(Value, Value)> {
+        let entry = |field: Field| -> Option<(String, Value)> {
             let value = roles.iter().find_map(|role| role.get(field.name.as_str()))?.clone();
-            Some((field.name.into(), value))
+            Some((field.name, value))
         };
         Ok(Self::fields().into_iter().filter(|field| !is_open(&field.name)).filter_map(entry).collect())
     }

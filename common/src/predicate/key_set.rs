@@ -7,7 +7,6 @@
 //! | 1 | Kind. A reader ignores a set of an unknown kind. |
 //! | 1 | 1 if null is a member. |
 //! | rest | Kind 1, a bitmap: the smallest key (little-endian `i64`), then one bit for each integer. |
-//! | | Kind 2, a Bloom filter in the format of `bloomfilter` 3. Only earlier releases send it. |
 //! | | Kind 3, a register-blocked Bloom filter: little-endian `u64` words. All bits of a key are in one word. |
 
 use super::test_each;
@@ -16,15 +15,12 @@ use arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::datatypes::{DataType, Date32Type, Decimal64Type, Decimal128Type, Int64Type, TimeUnit, TimestampMicrosecondType, UInt32Type};
 use arrow::util::bit_iterator::BitIndexIterator;
-use bloomfilter::Bloom;
 use bytes::Bytes;
 use std::borrow::Cow;
-use std::hash::{Hash, Hasher};
 use std::sync::OnceLock;
 use xxhash_rust::xxh3::xxh3_64;
 
 const BITMAP: u8 = 1;
-const BLOOM: u8 = 2;
 const BLOCKED_BLOOM: u8 = 3;
 const HEADER_BYTES: usize = 2;
 /// A bitmap is exact and faster to test than a Bloom filter, so it may be this much larger for each key.
@@ -39,19 +35,6 @@ const MIN_BLOOM_BYTES: usize = 64;
 const MAX_SEARCHED_BYTES: usize = 1 << 10;
 /// Bits that a key sets in its word. About 1 in 200 other keys then passes.
 const BITS_PER_KEY: u32 = 5;
-/// Bounds the work for each row that a received filter can cause.
-const MAX_HASH_FUNCTIONS: u32 = 16;
-
-/// An integer key itself, or the XXH3 hash of another key.
-#[derive(Debug)]
-struct Digest(i64);
-
-impl Hash for Digest {
-    /// The same bytes on every platform, which the standard implementations do not promise.
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        state.write(&self.0.to_le_bytes());
-    }
-}
 
 /// A superset of the keys of one column.
 #[derive(Debug)]
@@ -63,7 +46,6 @@ pub struct KeySet {
 #[derive(Debug)]
 enum Members {
     Bitmap { first: i64, bits: Bytes, expanded: OnceLock<Vec<bool>> },
-    Bloom(Box<Bloom<Digest>>),
     BlockedBloom(Vec<u64>),
 }
 
@@ -98,7 +80,7 @@ impl KeySet {
         Some((encoded.into(), distinct))
     }
 
-    /// Reads an encoded set. `None` for a kind that a later release has added.
+    /// Reads an encoded set. `None` for an unknown kind.
     ///
     /// # Errors
     /// `InvalidArgument` for malformed bytes.
@@ -113,13 +95,6 @@ impl KeySet {
                     bits: encoded.slice(HEADER_BYTES + first.len()..),
                     expanded: OnceLock::new(),
                 }
-            }
-            BLOOM => {
-                let bloom = Bloom::<Digest>::from_slice(body).map_err(malformed)?;
-                if bloom.len() < u64::from(u8::BITS) || bloom.number_of_hash_functions() > MAX_HASH_FUNCTIONS {
-                    return Err(malformed("its Bloom filter has no bits or too many hash functions"));
-                }
-                Members::Bloom(Box::new(bloom))
             }
             BLOCKED_BLOOM => match body.as_chunks::<8>() {
                 (words, []) if !words.is_empty() => Members::BlockedBloom(words.iter().map(|word| u64::from_le_bytes(*word)).collect()),
@@ -187,7 +162,6 @@ impl Members {
                     (offset / 8 <= last as u64) & ((byte >> (offset % 8)) & 1 == 1)
                 })
             }
-            Self::Bloom(bloom) => test_each(keys, |key| bloom.check(&Digest(key))),
             Self::BlockedBloom(words) => test_each(keys, |key| {
                 let (word, bits) = bloom_bits(key, words.len());
                 words[word] & bits == bits
@@ -298,18 +272,8 @@ mod tests {
     }
 
     #[test]
-    fn the_bloom_filter_of_earlier_releases_is_read() {
-        let mut bloom = Bloom::<Digest>::new_with_seed(64, 80, b"stele runtime filter, format one").unwrap();
-        bloom.set(&Digest(7));
-        let set = KeySet::decode(&[vec![BLOOM, 0], bloom.into_bytes()].concat().into()).unwrap().unwrap();
-        assert_eq!(passed(&set, &Int64Array::from(vec![6, 7])), [1]);
-    }
-
-    #[test]
     fn malformed_sets_are_errors_and_unknown_kinds_are_ignored() {
-        // The header of a Bloom filter with one hash function and no bits.
-        let no_bits = [&[BLOOM, 0, 1][..], &[0; 8], &[1, 0, 0, 0], &[0; 32]].concat();
-        for bytes in [vec![], vec![BITMAP, 0, 1], vec![BLOOM, 0, 1], no_bits, vec![BLOCKED_BLOOM, 0], vec![BLOCKED_BLOOM, 0, 1]] {
+        for bytes in [vec![], vec![BITMAP, 0, 1], vec![BLOCKED_BLOOM, 0], vec![BLOCKED_BLOOM, 0, 1]] {
             assert!(KeySet::decode(&bytes.into()).unwrap_err().message.contains("malformed"));
         }
         assert!(KeySet::decode(&Bytes::from_static(&[9, 0])).unwrap().is_none());

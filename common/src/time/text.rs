@@ -7,6 +7,37 @@ const MONTHS: [&str; 12] =
     ["january", "february", "march", "april", "may", "june", "july", "august", "september", "october", "november", "december"];
 const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 
+/// The instant of a date with an optional time of day.
+pub(super) fn parse(text: &str) -> Option<Micros> {
+    let (date, rest) = split_any_year(text.trim())?;
+    Some(TimeOfDay::parse(rest)?.on(date))
+}
+
+/// Whether a valid time has one of the forms of [`Micros::parse_iso`].
+pub(super) fn is_iso(text: &str) -> bool {
+    let (date, time) = text.trim().split_once(['T', 't', ' ']).unwrap_or((text.trim(), "0:0"));
+    let (clock, offset) = time.split_at(time.find(|c: char| !c.is_ascii_digit() && c != ':' && c != '.').unwrap_or(time.len()));
+    let is_rfc_3339 = clock.matches(':').count() == 2 && matches!(offset.as_bytes(), [b'Z' | b'z'] | [b'+' | b'-', _, _, b':', _, _]);
+    is_iso_date(date) && clock.contains(':') && (offset.is_empty() || is_rfc_3339)
+}
+
+fn is_iso_date(text: &str) -> bool {
+    text.contains('-') && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'+'))
+}
+
+/// Parses a date alone, as `2026-01-15` or with a signed year.
+pub(crate) fn parse_iso_date(text: &str) -> Option<NaiveDate> {
+    split_any_year(text.trim_start()).filter(|(_, rest)| rest.is_empty() && is_iso_date(text.trim_start())).map(|(date, _)| date)
+}
+
+/// As [`split_date`], and also for a year with a sign.
+fn split_any_year(text: &str) -> Option<(NaiveDate, &str)> {
+    let Some(mut scan) = text.strip_prefix(['+', '-']).map(Scanner) else { return split_date(text) };
+    let year = i32::try_from(scan.number(4, 6)?).ok()?;
+    let (month, day) = scan.month_and_day('-')?;
+    Some((NaiveDate::from_ymd_opt(if text.starts_with('-') { -year } else { year }, month, day)?, scan.0))
+}
+
 /// Parses the date at the start of `text`, and returns it with the rest of the text.
 ///
 /// The year has four digits. The forms are `2026-01-15`, `2026/1/15`, `2026.01.15`, `20260115` before a `T`, `15 Jan 2026`,
@@ -16,10 +47,8 @@ pub fn split_date(text: &str) -> Option<(NaiveDate, &str)> {
     let mut scan = Scanner(text);
     let (year, month, day) = match text.as_bytes() {
         [b'0'..=b'9', b'0'..=b'9', b'0'..=b'9', b'0'..=b'9', mark @ (b'-' | b'/' | b'.'), ..] => {
-            let mark = [char::from(*mark)];
-            let year = scan.number(4, 4)?;
-            let month = scan.eat(&mark).then(|| scan.number(1, 2))??;
-            (year, month, scan.eat(&mark).then(|| scan.number(1, 2))??)
+            let (year, (month, day)) = (scan.number(4, 4)?, scan.month_and_day(char::from(*mark))?);
+            (year, month, day)
         }
         [b'0'..=b'9', b'0'..=b'9', b'0'..=b'9', _, _, _, _, _, b'T', ..] => (scan.number(4, 4)?, scan.number(2, 2)?, scan.number(2, 2)?),
         _ => named_date(&mut scan)?,
@@ -58,7 +87,7 @@ impl TimeOfDay {
     /// Parses the text after a date. The empty text is midnight.
     ///
     /// A `T` or a space precedes `HH:MM[:SS[.fraction]]`, and a `T` may precede `HHMMSS`. `AM` or `PM` may follow. The offset is `Z`,
-    /// `UTC`, `GMT`, `+01`, `+0100`, `+01:00` or `+00:53:28`.
+    /// `UTC`, `GMT`, `+01`, `+0100`, `+01:00` or `+00:53:28`. A leap second is the first second of the next minute.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         if text.is_empty() {
@@ -82,7 +111,7 @@ impl TimeOfDay {
         let offset = if scan.0.is_empty() { None } else { Some(scan.offset()?) };
         let second = second.unwrap_or(0);
         let micros = i64::from(hour * 60 + minute) * MINUTE_MICROS + i64::from(second) * 1_000_000 + fraction;
-        (scan.0.is_empty() && minute < 60 && second < 60).then_some(Self { micros, offset, is_truncated })
+        (scan.0.is_empty() && minute < 60 && second <= 60).then_some(Self { micros, offset, is_truncated })
     }
 
     /// The instant of this time on `date`. Without an offset it is UTC.
@@ -133,11 +162,16 @@ impl Scanner<'_> {
         number.parse().ok()
     }
 
+    fn month_and_day(&mut self, mark: char) -> Option<(u32, u32)> {
+        let mut field = || self.eat(&[mark]).then(|| self.number(1, 2))?;
+        Some((field()?, field()?))
+    }
+
     fn clock(&mut self, may_be_compact: bool) -> Option<(u32, u32, Option<u32>)> {
         let hour = self.number(1, 2)?;
         if self.eat(&[':']) {
-            let minute = self.number(2, 2)?;
-            return Some((hour, minute, if self.eat(&[':']) { Some(self.number(2, 2)?) } else { None }));
+            let minute = self.number(1, 2)?;
+            return Some((hour, minute, if self.eat(&[':']) { Some(self.number(1, 2)?) } else { None }));
         }
         may_be_compact.then(|| Some((hour, self.number(2, 2)?, Some(self.number(2, 2)?))))?
     }

@@ -2,7 +2,7 @@
 
 use super::decimal::{self, Misfit};
 use super::{Value, ValueType, interval, uuid};
-use crate::time::{Micros, begins_with_year};
+use crate::time::{Micros, parse_iso_date};
 use base64::Engine;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
@@ -69,7 +69,7 @@ pub(super) fn integer(text: &str) -> Option<i64> {
 }
 
 fn date(text: &str) -> Option<i32> {
-    let date = chrono::NaiveDate::parse_from_str(text, "%Y-%m-%d").ok().filter(|_| begins_with_year(text))?;
+    let date = parse_iso_date(text)?;
     i32::try_from(date.signed_duration_since(chrono::NaiveDate::default()).num_days()).ok()
 }
 

@@ -78,7 +78,7 @@ pub fn compiled(files: &[(&str, &str)]) -> Compiled {
 /// A cluster with the raw table of events, in which these definitions serve.
 pub fn cluster(project: &Compiled) -> Catalog {
     let mut catalog = Catalog::default();
-    let raw = Table::create(TableId(1), TableKind::Raw, serde_yaml_ng::from_str::<TableSpec>(EVENTS).unwrap()).unwrap();
+    let raw = Table::create(TableId(1), TableKind::Raw, crate::definition::yaml::read::<TableSpec>("", EVENTS).unwrap()).unwrap();
     catalog.tables.insert(raw.into());
     for (at, a) in project.artifacts().enumerate() {
         let table = TableId(at as u64 + 10);

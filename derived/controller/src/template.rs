@@ -38,12 +38,13 @@ impl Template {
     }
 
     fn parse(text: &str, instance: &str) -> Result<Self, String> {
-        let pod: Pod = serde_yaml_ng::from_str(text).map_err(|e| format!("it is not a Pod manifest: {e}"))?;
+        let options = || serde_saphyr::serde_yaml! { with_snippet: false };
+        let pod: Pod = serde_saphyr::from_str_with_options(text, options()).map_err(|e| format!("it is not a Pod manifest: {e}"))?;
         let updater = pod.spec.as_ref().and_then(|spec| spec.containers.first());
         let updater = updater.filter(|container| !container.name.is_empty() && container.image.is_some());
         let container = updater.ok_or("the first entry of spec.containers must be the updater, with a name and an image")?.name.clone();
         let json = serde_json::to_string(&pod).map_err(|e| e.to_string())?;
-        let given: Value = serde_yaml_ng::from_str(text).map_err(|e| e.to_string())?;
+        let given: Value = serde_saphyr::from_str_with_options(text, options()).map_err(|e| e.to_string())?;
         if let Some(path) = dropped_field(&given, &serde_json::to_value(&pod).map_err(|e| e.to_string())?) {
             return Err(format!("'{path}' is not a field of a Pod in Kubernetes 1.34: correct or remove it"));
         }

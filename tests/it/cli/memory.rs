@@ -12,7 +12,7 @@ fn under(limit: &str, arguments: &[&str]) -> Finished {
 }
 
 fn settings(finished: Finished) -> Value {
-    serde_yaml_ng::from_str(&finished.ok()).unwrap()
+    derived::definition::yaml::read("", &finished.ok()).unwrap()
 }
 
 #[test]

@@ -5,7 +5,7 @@
 
 use super::problem::Problem;
 use super::yaml;
-use serde_yaml_ng::Value;
+use serde_json::Value;
 
 /// The canonical order of a definition's keys.
 const KEY_ORDER: [&str; 43] = [

@@ -7,7 +7,7 @@ use super::yaml;
 use super::{Definition, StrategySpec};
 use crate::time::schedule::Schedule;
 use bytesize::ByteSize;
-use serde_yaml_ng::Value;
+use serde_json::Value;
 
 /// The lowest `memory` limit. A run's process uses about 100 MB before it reads a row.
 const MIN_MEMORY_BYTES: u64 = 256 << 20;
@@ -41,7 +41,7 @@ fn check_view(view: &Definition, file: &str, text: &str) -> Result<(), Problem> 
         Problem::at_key(file, text, key, format!("{what}: a view stores no rows and is not run: remove it, or remove `kind: view`"))
     };
     let document = yaml::parse(file, text)?;
-    let mut keys = document.as_mapping().into_iter().flat_map(|map| map.keys()).filter_map(Value::as_str);
+    let mut keys = document.as_object().into_iter().flat_map(|map| map.keys()).map(String::as_str);
     if let Some(key) = keys.find(|key| !VIEW_KEYS.contains(key)) {
         return Err(no_effect(key, key));
     }
@@ -77,10 +77,10 @@ pub(crate) fn apply_defaults(definition: Definition, defaults: &Defaults, file: 
 /// Why what is no definition would not be one even if the rest of it were right.
 fn refused(file: &str, text: &str) -> Option<Problem> {
     let keys = yaml::parse(file, text).ok()?;
-    let Value::Mapping(keys) = &keys else {
+    let Value::Object(keys) = &keys else {
         return Some(Problem::in_file(file, "a definition is a map of keys: name, strategy, sql and so on"));
     };
-    let known = keys.keys().filter_map(Value::as_str).find_map(|key| Some((key, unsupported_key(key)?)));
+    let known = keys.keys().map(String::as_str).find_map(|key| Some((key, unsupported_key(key)?)));
     known.map(|(key, why)| Problem::at_key(file, text, key, format!("{key}: {why}")))
 }
 

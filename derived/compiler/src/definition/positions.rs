@@ -1,6 +1,6 @@
 //! YAML source positions: maps the path of a key or list item to its line and column, and detects duplicate keys.
 
-use saphyr_parser::{Event, Parser};
+use serde_saphyr::granit_parser::{Event, Parser};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
@@ -44,7 +44,7 @@ impl Places {
 
     fn step(&mut self, frames: &mut Vec<Frame>, event: &Event<'_>, at: (usize, usize)) {
         match event {
-            Event::Scalar(text, ..) if matches!(frames.last(), Some(Frame::Key)) => {
+            Event::Scalar { value: text, .. } if matches!(frames.last(), Some(Frame::Key)) => {
                 frames.pop();
                 frames.push(Frame::Value(text.to_string()));
                 match self.places.entry(path(frames)) {
@@ -55,19 +55,19 @@ impl Places {
                     Entry::Occupied(_) => {}
                 }
             }
-            Event::Scalar(..) | Event::Alias(_) => {
+            Event::Scalar { .. } | Event::Alias { .. } => {
                 self.places.entry(path(frames)).or_insert(at);
                 next(frames);
             }
-            Event::MappingStart(..) => {
+            Event::MappingStart { .. } => {
                 self.places.entry(path(frames)).or_insert(at);
                 frames.push(Frame::Key);
             }
-            Event::SequenceStart(..) => {
+            Event::SequenceStart { .. } => {
                 self.places.entry(path(frames)).or_insert(at);
                 frames.push(Frame::Sequence(0));
             }
-            Event::MappingEnd | Event::SequenceEnd => {
+            Event::MappingEnd { .. } | Event::SequenceEnd { .. } => {
                 frames.pop();
                 next(frames);
             }

@@ -39,5 +39,5 @@ pub fn to_yaml(document: &Document) -> String {
     let mut entries: Vec<_> = document.clone().into_iter().collect();
     entries.sort_by_key(|(key, _)| (key != "name", key == "sql", key.clone()));
     entries.iter_mut().for_each(|(_, value)| value.sort_all_objects());
-    serde_yaml_ng::to_string(&Document::from_iter(entries)).expect("YAML can express every JSON value")
+    yaml::write(&Document::from_iter(entries)).expect("YAML can express every JSON value")
 }

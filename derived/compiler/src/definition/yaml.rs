@@ -1,21 +1,27 @@
-//! Strict YAML reader for project and settings files: text in, a typed value or a [`Problem`] with its line and column out.
+//! YAML for project and settings files: text in, a typed value or a [`Problem`] with its line and column out.
 //!
-//! [`read`] deserializes a file, [`check_size`] bounds its expansion, and [`Places`] finds the position of a key.
+//! [`read`] deserializes a file, [`write`] serializes a value, and [`Places`] finds the position of a key.
 
-mod size;
+mod node;
 
 pub use super::positions::Places;
-pub use size::check_size;
+pub use node::Node;
 
 use super::positions::DuplicateKey;
 use super::problem::Problem;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_path_to_error::{Segment, Track};
-use serde_yaml_ng::with::singleton_map_recursive;
-use serde_yaml_ng::{Mapping, Value};
+use serde_json::Value;
+use serde_path_to_error::Segment;
+use serde_saphyr::budget::BudgetBreach;
+use serde_saphyr::{DefaultMessageFormatter, DuplicateKeyPolicy, Error, MessageFormatter, SerializeError};
 
 /// The lowest Jaro-Winkler similarity at which a name is suggested for a misspelled one.
 const MIN_SIMILARITY: f64 = 0.75;
+/// Bytes of text that aliases may add to a document. The library limits the nodes that they add to a million.
+const MAX_ALIAS_BYTES: usize = 64 << 20;
+/// Levels of nested maps and lists.
+const MAX_DEPTH: usize = 128;
 
 /// Deserializes `text` as `T`. An empty file is an empty map. `file` names the file in errors.
 ///
@@ -24,40 +30,37 @@ const MIN_SIMILARITY: f64 = 0.75;
 pub fn read<T: DeserializeOwned>(file: &str, text: &str) -> Result<T, Problem> {
     let value = parse(file, text)?;
     // An empty file, or one of comments alone, is a map without keys.
-    let value = if value.is_null() { Value::Mapping(Mapping::new()) } else { value };
-    let mut track = Track::new();
-    let tracked = serde_path_to_error::Deserializer::new(value, &mut track);
-    singleton_map_recursive::deserialize(tracked).map_err(|e| {
-        let path: Vec<String> = track.path().iter().map_while(segment).collect();
-        let message = e.to_string();
-        let message = with_choices::<T>(text, &path, &message).unwrap_or(message);
-        fault(file, text, path, &message)
-    })
+    let value = if value.is_null() { Value::Object(serde_json::Map::new()) } else { value };
+    serde_path_to_error::deserialize(Node(&value))
+        .map_err(|e| fault(file, text, e.path().iter().map_while(segment).collect(), &e.inner().to_string()))
 }
 
-/// Replaces the Rust type in "invalid type: boolean `true`, expected enum Mode" by its choices.
-///
-/// Serde lists them only for an unknown name, so the file is read again with an empty name at `path`.
-fn with_choices<T: DeserializeOwned>(text: &str, path: &[String], message: &str) -> Option<String> {
-    let (found, _) = message.rsplit_once(", expected enum ")?;
-    let mut document: Value = serde_yaml_ng::from_str(text).ok()?;
-    *path.iter().try_fold(&mut document, |value, step| child(value, step))? = Value::String(String::new());
-    let outcome: Result<T, serde_yaml_ng::Error> = singleton_map_recursive::deserialize(document);
-    let unknown = UnknownName::of(&outcome.err()?.to_string()).filter(|unknown| unknown.name.is_empty())?;
-    Some(format!("{found}, expected one of {}", unknown.known.join(", ")))
-}
-
-fn child<'a>(value: &'a mut Value, step: &str) -> Option<&'a mut Value> {
-    if value.is_sequence() { value.get_mut(step.parse::<usize>().ok()?) } else { value.get_mut(step) }
-}
-
-/// Reads a file as it is.
+/// The value as YAML. Long lines are not folded.
 ///
 /// # Errors
-/// A syntax error with its place, or a limit of [`check_size`].
+/// The value has no form in JSON.
+pub fn write(value: &impl Serialize) -> Result<String, SerializeError> {
+    let value = serde_json::to_value(value).map_err(<SerializeError as serde::ser::Error>::custom)?;
+    serde_saphyr::to_string_with_options(&value, serde_saphyr::ser_options! { folded_wrap_chars: usize::MAX })
+}
+
+/// Reads a file without a type. Scalars follow YAML 1.2, so `no`, `0755` and `1_000` are strings.
+///
+/// # Errors
+/// A syntax error or an exceeded limit, with its place.
 pub(crate) fn parse(file: &str, text: &str) -> Result<Value, Problem> {
-    check_size(text).map_err(|message| Problem::in_file(file, message))?;
-    serde_yaml_ng::from_str(text).map_err(|e| of_syntax(file, text, &e))
+    // Without aliases, the length of the text bounds the document.
+    let budget = serde_saphyr::budget! {
+        max_depth: MAX_DEPTH,
+        max_total_scalar_bytes: text.len() + MAX_ALIAS_BYTES,
+        max_events: usize::MAX,
+        max_nodes: usize::MAX,
+        max_aliases: usize::MAX,
+        max_anchors: usize::MAX,
+        enforce_alias_anchor_ratio: false,
+    };
+    let options = serde_saphyr::serde_yaml! { budget: budget, duplicate_keys: DuplicateKeyPolicy::Error, with_snippet: false };
+    serde_saphyr::from_str_with_options(text, options).map_err(|e| of_syntax(file, text, &e))
 }
 
 fn segment(segment: &Segment) -> Option<String> {
@@ -70,24 +73,29 @@ fn segment(segment: &Segment) -> Option<String> {
 }
 
 /// A YAML error with its place.
-pub(crate) fn of_syntax(file: &str, text: &str, error: &serde_yaml_ng::Error) -> Problem {
-    let (line, column) = error.location().map_or((0, 0), |l| (l.line(), l.column()));
-    let at = |place: (usize, usize), message: String| Problem::at(file, place, message);
-    let said = error.to_string();
-    if said.contains("duplicate entry")
+fn of_syntax(file: &str, text: &str, error: &Error) -> Problem {
+    let (line, column) = error.location().map_or((0, 0), |at| (at.line() as usize, at.column() as usize));
+    let error = error.original_error();
+    if let Error::DuplicateMappingKey { .. } = error
         && let Some(DuplicateKey { key, first, again }) = Places::of(text).duplicate
     {
-        return at(again, format!("'{key}' is there twice, first in line {}: remove one", first.0));
+        return Problem::at(file, again, format!("'{key}' is there twice, first in line {}: remove one", first.0));
     }
-    if said.contains("tab character") || said.contains("cannot start any token") {
-        let mut indentation = text.lines().nth(line.saturating_sub(1)).unwrap_or_default().chars().take_while(|c| c.is_whitespace());
-        if let Some(tab) = indentation.position(|c| c == '\t') {
-            return at((line, tab + 1), "a tab: YAML is indented with spaces".into());
+    let said = DefaultMessageFormatter.format_message(error);
+    let mut indentation = text.lines().nth(line.saturating_sub(1)).unwrap_or_default().chars().take_while(|c| c.is_whitespace());
+    if let Some(tab) = indentation.position(|c| c == '\t').filter(|_| said.contains("tab")) {
+        return Problem::at(file, (line, tab + 1), "a tab: YAML is indented with spaces");
+    }
+    let is_too_deep = matches!(error.budget_breach(), Some(BudgetBreach::Depth { .. })) || said.contains("recursion limit");
+    let message = match error {
+        _ if is_too_deep => format!("maps and lists are nested more than {MAX_DEPTH} levels deep"),
+        Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. } => {
+            format!("aliases expand to more than a million values or {} MiB: use fewer of them", MAX_ALIAS_BYTES >> 20)
         }
-    }
-    // The place is said once, in front.
-    let message = said.split_once(" at line ").map_or(said.as_str(), |(message, _)| message);
-    at((line, column), message.to_owned())
+        Error::MultipleDocuments { .. } => "the file has several YAML documents: remove the `---` between them".into(),
+        _ => said.into_owned(),
+    };
+    Problem::at(file, (line, column), message)
 }
 
 fn fault(file: &str, text: &str, mut path: Vec<String>, message: &str) -> Problem {
@@ -172,6 +180,42 @@ mod tests {
     #[test]
     fn a_file_of_comments_is_a_map_without_keys() {
         assert!(read::<HashMap<String, Value>>("x.yaml", "# variables: {}\n").unwrap().is_empty());
+    }
+
+    #[test]
+    fn aliases_and_nesting_are_limited() {
+        let wrong = |text: &str| parse("x.yaml", text).unwrap_err().message;
+        let levels: String = (1..12).map(|n| format!("l{n}: &l{n} [{}]\n", vec![format!("*l{}", n - 1); 10].join(", "))).collect();
+        let repeated = format!("a: &a {}\nb: [{}]\n", "x".repeat(100_000), ["*a"; 1000].join(", "));
+        for text in [format!("l0: &l0 x\n{levels}"), repeated] {
+            assert!(wrong(&text).starts_with("aliases expand"), "{}", wrong(&text));
+        }
+        for text in [format!("a: {}", "[".repeat(100_000)), "- ".repeat(1000)] {
+            assert!(wrong(&text).contains("128 levels"), "{}", wrong(&text));
+        }
+        let columns: String = (1..10_000).map(|n| format!("c{n}: *c\n")).collect();
+        let many = parse("x.yaml", &format!("c0: &c {{type: int64, tags: [pii], description: a counter}}\n{columns}")).unwrap();
+        assert_eq!(many["c9999"]["type"], "int64");
+    }
+
+    #[test]
+    fn scalars_follow_yaml_1_2() {
+        let read = parse("x.yaml", "[no, on, 0755, 1_000, 2026-01-01, 12:30, True, ~, 0x10, 1e3, '1']").unwrap();
+        assert_eq!(read, serde_json::json!(["no", "on", "0755", "1_000", "2026-01-01", "12:30", true, null, 16, 1000.0, "1"]));
+    }
+
+    #[test]
+    fn a_key_without_a_value_is_an_empty_list_or_map() {
+        assert!(read::<HashMap<String, Vec<String>>>("x.yaml", "a:\n").unwrap()["a"].is_empty());
+        assert!(read::<HashMap<String, HashMap<String, u8>>>("x.yaml", "a:\n").unwrap()["a"].is_empty());
+    }
+
+    #[test]
+    fn what_is_written_reads_back() {
+        for text in ["", "no", "0755", "~", " a\n\tb \n\n", "select 1 -- #: x\r\n", "a: b", "'\u{85}\u{2028}\"", &"word ".repeat(100)] {
+            let value = serde_json::json!({ text: [text, { "sql": text }] });
+            assert_eq!(parse("x.yaml", &write(&value).unwrap()), Ok(value));
+        }
     }
 
     #[test]

@@ -48,7 +48,7 @@ fn world(tables: &[(&str, &str, &str)]) -> World {
     assert_eq!(found.problems().map(ToString::to_string).collect::<Vec<_>>(), Vec::<String>::new());
     let mut catalog = Catalog::default();
     let raw = |id: u64, text: &str| {
-        Table::create(TableId(id), TableKind::Raw, serde_yaml_ng::from_str::<TableSpec>(text).unwrap()).unwrap().into()
+        Table::create(TableId(id), TableKind::Raw, crate::definition::yaml::read::<TableSpec>("", text).unwrap()).unwrap().into()
     };
     catalog.tables = [raw(1, EVENTS), raw(2, USERS)].into_iter().collect();
     for (i, (name, ..)) in tables.iter().enumerate() {

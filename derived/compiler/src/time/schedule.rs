@@ -32,7 +32,7 @@ enum Pattern {
     /// The multiples of this many µs.
     Every(i64),
     Cron(Box<Cron>),
-    /// A cron pattern for a date that does not exist. Earlier releases have deployed such patterns.
+    /// A cron pattern for a date that does not exist. It never ticks.
     Never,
 }
 
@@ -102,6 +102,9 @@ impl Pattern {
                 micros => Ok(Self::Every(micros)),
             };
         }
+        if let Some(why) = ambiguity(text) {
+            return Err(format!("'{text}' is ambiguous: {why}"));
+        }
         match Cron::from_str(text) {
             Ok(cron) if has_date(&cron) => Ok(Self::Cron(Box::new(cron))),
             Ok(_) => Ok(Self::Never),
@@ -149,6 +152,20 @@ impl RepeatedTime {
             *(if offset_at(middle) == earlier { &mut before } else { &mut start }) = middle;
         }
         Some(Self { start, end: start + earlier - offset, offset })
+    }
+}
+
+/// Why cron implementations disagree about a pattern, and what to write instead.
+fn ambiguity(text: &str) -> Option<&'static str> {
+    let text = text.to_uppercase();
+    let has = |wanted: &str| text.split([' ', '\t', ',']).any(|entry| entry == wanted);
+    let mut year_steps = text.split_whitespace().nth(6).into_iter().flat_map(|years| years.split(','));
+    if text.contains("SUN-SUN") {
+        Some("write SUN for Sundays, or 0-6 for every day")
+    } else if has("L") && has("LW") {
+        Some("write either L or LW")
+    } else {
+        year_steps.any(|step| step.starts_with("*/") && step != "*/1").then_some("give the years a range, such as 2027-2099/2")
     }
 }
 
@@ -210,6 +227,14 @@ mod tests {
             assert!(Schedule::parse(text, "UTC").is_err(), "{text}");
         }
         assert!(Schedule::parse("hourly", "UTC").unwrap_err().contains("'0 6 * * *'"));
+    }
+
+    #[test]
+    fn a_pattern_with_two_readings_is_refused() {
+        for text in ["0 0 * * sun-sun", "0 0 L,LW * *", "0 0 0 1 1 * */2"] {
+            assert!(Schedule::parse(text, "UTC").unwrap_err().contains("is ambiguous"), "{text}");
+        }
+        assert_eq!(of("0 0 0 1 1 * 2027-2099/2", "UTC").next(t("2027-06-01")), Some(t("2029-01-01")));
     }
 
     #[test]

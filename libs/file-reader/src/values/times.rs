@@ -28,7 +28,7 @@ pub(super) fn write(ty: ValueType, text: &str, context: &mut Context<'_>, out: &
         return write_local(ty, text, local, context.conventions.zone, out);
     }
     let Some(moment) = Moment::parse(text) else {
-        // Leap seconds, and years outside 0 to 9999.
+        // Years outside 0 to 9999.
         Micros::parse_iso(text).filter(|_| context.conventions.zone.is_none()).ok_or(Fault::Mismatch)?;
         write_string(text, out);
         return Ok(());
@@ -46,7 +46,7 @@ pub(super) fn write(ty: ValueType, text: &str, context: &mut Context<'_>, out: &
     write_local(ty, text, (date.and_time(NaiveTime::MIN) + TimeDelta::microseconds(time.micros), time.offset), zone, out)
 }
 
-/// Whether a valid time is in a form that every server release reads, so that it can be sent as it is.
+/// Whether a valid time is in an ISO 8601 form, so that it can be sent as it is.
 fn is_iso(text: &str) -> bool {
     let [_, _, _, _, b'-', _, _, b'-', _, b'0'..=b'9', time @ ..] = text.as_bytes() else { return false };
     let rest = match time {

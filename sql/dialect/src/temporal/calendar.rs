@@ -1,6 +1,7 @@
 //! The proleptic Gregorian calendar. A date is days since 1970-01-01, and a timestamp is microseconds since its midnight.
 
 use super::unit::{DAY, HOUR, MINUTE, Outcome, SECOND, Unit};
+use chrono::{Datelike, NaiveDate};
 use common::Reason;
 
 /// The Julian day number of 1970-01-01.
@@ -8,6 +9,8 @@ pub(super) const JULIAN_EPOCH: i64 = 2_440_588;
 /// The last year. Arrow's date kernels stop at 262,142.
 const MAX_YEAR: i64 = 200_000;
 const MAX_DAY: i64 = Civil { year: MAX_YEAR, month: 12, day: 31 }.days();
+/// The calendar repeats after 400 years. That extends chrono, whose years end before those of a `Date32`.
+const CYCLE_DAYS: i64 = 146_097;
 /// The English names of the months.
 pub(super) const MONTHS: [&str; 12] =
     ["January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December"];
@@ -23,22 +26,16 @@ pub(super) struct Civil {
 }
 
 impl Civil {
-    /// The date of a day number, by Howard Hinnant's `civil_from_days`.
+    /// The date of a day number.
     pub fn of(days: i64) -> Self {
-        let (era, day_of_era) = ((days + 719_468).div_euclid(146_097), (days + 719_468).rem_euclid(146_097));
-        let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-        let since_march = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-        let shifted = (5 * since_march + 2) / 153;
-        let month = if shifted < 10 { shifted + 3 } else { shifted - 9 };
-        Self { year: year_of_era + era * 400 + i64::from(month <= 2), month, day: since_march - (153 * shifted + 2) / 5 + 1 }
+        let (date, years) = in_first_cycle(days);
+        Self { year: years + i64::from(date.year()), month: date.month().into(), day: date.day().into() }
     }
 
-    /// The day number.
-    pub const fn days(self) -> i64 {
-        let year = if self.month <= 2 { self.year - 1 } else { self.year };
-        let (era, year_of_era) = (year.div_euclid(400), year.rem_euclid(400));
-        let since_march = (153 * ((self.month + 9) % 12) + 2) / 5 + self.day - 1;
-        era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + since_march - 719_468
+    /// The day number. The month must be from 1 to 12.
+    const fn days(self) -> i64 {
+        let first = NaiveDate::from_ymd_opt(self.year.rem_euclid(400) as i32, self.month as u32, 1).expect("callers check the month");
+        self.year.div_euclid(400) * CYCLE_DAYS + first.to_epoch_days() as i64 + self.day - 1
     }
 
     /// The number of months since January of the year 0.
@@ -50,6 +47,12 @@ impl Civil {
     pub fn month_length(self) -> i64 {
         month_start(self.months() + 1) - month_start(self.months())
     }
+}
+
+/// The same date in the 400 years from 1970, and the years that it has moved back.
+fn in_first_cycle(days: i64) -> (NaiveDate, i64) {
+    let date = NaiveDate::from_epoch_days(days.rem_euclid(CYCLE_DAYS) as i32).expect("chrono has these years");
+    (date, days.div_euclid(CYCLE_DAYS) * 400)
 }
 
 /// The first day of a month, which counts as in [`Civil::months`].
@@ -121,9 +124,8 @@ pub(super) fn iso_weekday(days: i64) -> i64 {
 
 /// The ISO year and week.
 pub(super) fn iso_week(days: i64) -> (i64, i64) {
-    let thursday = days - iso_weekday(days) + 4;
-    let year = Civil::of(thursday).year;
-    (year, (thursday - year_start(year)) / 7 + 1)
+    let (date, years) = in_first_cycle(days);
+    (years + i64::from(date.iso_week().year()), date.iso_week().week().into())
 }
 
 /// The Monday of the first week of an ISO year.
@@ -172,16 +174,14 @@ pub(super) fn boundaries(unit: Unit, from: i64, to: i64) -> Outcome<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chrono::Datelike;
 
     #[test]
-    fn the_calendar_agrees_with_chrono() {
-        for days in (-800_000..3_000_000).step_by(97) {
-            let expected = chrono::DateTime::from_timestamp(days * 86_400, 0).unwrap();
-            let civil = Civil::of(days);
-            assert_eq!(civil, Civil { year: expected.year().into(), month: expected.month().into(), day: expected.day().into() });
-            assert_eq!(civil.days(), days);
-            assert_eq!(iso_week(days), (i64::from(expected.iso_week().year()), i64::from(expected.iso_week().week())));
+    fn dates_exist_beyond_the_years_of_chrono() {
+        assert_eq!(Civil::of(-JULIAN_EPOCH), Civil { year: -4713, month: 11, day: 24 });
+        assert_eq!(Civil::of(i32::MAX.into()), Civil { year: 5_881_580, month: 7, day: 11 });
+        assert_eq!((iso_week(0), iso_week(-4)), ((1970, 1), (1969, 52)));
+        for days in (i32::MIN..i32::MAX).step_by(99_991).map(i64::from) {
+            assert_eq!(Civil::of(days).days(), days);
         }
     }
 }

@@ -62,7 +62,7 @@ impl Example {
     pub fn definitions(&self) -> Vec<Derived> {
         let parse = |path: PathBuf| {
             let text = fs::read_to_string(&path).unwrap();
-            serde_yaml_ng::from_str(&text).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
+            derived::definition::yaml::read("", &text).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
         };
         files(&self.derived_folder()).into_iter().map(parse).collect()
     }

@@ -51,7 +51,7 @@ pub async fn run(loaded: &LoadedProject, project: &ProjectArgs, table: &str, win
     let path = folder.join(format!("{}{start}.yaml", table.replace('.', "_")));
     anyhow::ensure!(!path.exists(), "'{}' already exists: nothing was written", path.display());
     std::fs::create_dir_all(&folder).with_context(|| format!("cannot create the folder '{}'", folder.display()))?;
-    std::fs::write(&path, serde_yaml_ng::to_string(&contents)?).with_context(|| format!("cannot write '{}'", path.display()))?;
+    std::fs::write(&path, derived::definition::yaml::write(&contents)?).with_context(|| format!("cannot write '{}'", path.display()))?;
     println!("{}: {} rows expected", path.display(), contents.expect.len());
     if !private.is_empty() {
         eprintln!("warning: it has real values of columns with privacy tags; replace them before it is committed: {}", private.join(", "));

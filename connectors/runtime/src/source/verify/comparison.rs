@@ -4,8 +4,9 @@
 //! suspect a range wrongly. An *inspection* then compares the rows of these ranges under a watch, and is exact.
 
 use super::checksums::{Checksums, ENTRY_BYTES, is_within};
-use super::probe::{Followed, KeySet, Probe, Repair, Watch};
+use super::probe::{Followed, Probe, Repair, Watch};
 use super::sides::{Expected, SourceRows, stored_rows};
+use super::touched::TouchedKeys;
 use crate::source::session::CALL_TIMEOUT;
 use crate::worker::within;
 use bytes::Bytes;
@@ -87,7 +88,7 @@ impl<'a> Comparison<'a> {
         Ok(checksums)
     }
 
-    async fn scan(&self, table: &Followed, range: KeyRange, touched: &KeySet) -> Result<Checksums> {
+    async fn scan(&self, table: &Followed, range: KeyRange, touched: &TouchedKeys) -> Result<Checksums> {
         let (mut checksums, deadline) = (Checksums::new(range.start.clone()), Instant::now() + SCAN_TIME);
         let mut stored = pin!(stored_rows(table, vec![range], Some(table.version.clone())));
         let mut has_begun = false;
@@ -144,7 +145,7 @@ impl<'a> Comparison<'a> {
         Ok(hashes)
     }
 
-    fn match_rows(&self, batch: Vec<Expected>, ranges: &[KeyRange], touched: &KeySet, differences: &mut Differences) {
+    fn match_rows(&self, batch: Vec<Expected>, ranges: &[KeyRange], touched: &TouchedKeys, differences: &mut Differences) {
         for expected in batch {
             match expected {
                 Expected::Row(key, row) if is_within(ranges, &key) => {

@@ -1,12 +1,14 @@
 //! Verification: compares tables with their source while it streams, and repairs the rows that differ.
 //!
 //! - `probe` is the link to the stream, which reports the keys that it writes, and writes the repairs under its own epoch.
+//! - `touched` remembers those keys in a Bloom filter.
 //! - `comparison` compares one table. `sides` reads the rows of both sides, and `checksums` sums them by key range.
 
 mod checksums;
 mod comparison;
 mod probe;
 mod sides;
+mod touched;
 
 pub(super) use probe::Probe;
 

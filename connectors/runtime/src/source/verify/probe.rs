@@ -4,6 +4,7 @@
 //! row at the source ever since. So its row can be compared, and repaired, whenever it was read during the watch.
 
 use super::checksums::is_within;
+use super::touched::TouchedKeys;
 use crate::source::mapper::Mapper;
 use crate::source::session::Session;
 use crate::source::target::Target;
@@ -12,14 +13,10 @@ use common::key::KeyRange;
 use common::version::VersionMap;
 use connector_api::{Failure, Layout, Position, Result, Row};
 use parking_lot::Mutex;
-use std::collections::HashSet;
-use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
-/// Each takes about 18 bytes.
-const MAX_TOUCHED_KEYS: usize = 1_800_000;
 
 /// A table at a published checkpoint.
 #[derive(Clone)]
@@ -59,23 +56,10 @@ impl Followed {
 /// The row that a key must have. `None` deletes it.
 pub(super) type Repair = (Bytes, Option<Row>);
 
-/// Hashes of keys. A collision only leaves out one more row.
-#[derive(Default)]
-pub(super) struct KeySet {
-    hasher: RandomState,
-    hashes: HashSet<u64, foldhash::fast::RandomState>,
-}
-
-impl KeySet {
-    pub fn contains(&self, key: &[u8]) -> bool {
-        !self.hashes.is_empty() && self.hashes.contains(&self.hasher.hash_one(key))
-    }
-}
-
 struct Watched {
     table: usize,
     ranges: Arc<[KeyRange]>,
-    touched: KeySet,
+    touched: TouchedKeys,
     /// The last checkpoint. The watch has begun once there is one.
     last: Option<Followed>,
     failure: Option<Failure>,
@@ -99,10 +83,8 @@ impl Probe {
     pub fn touch<'k>(&self, table: usize, keys: impl Iterator<Item = &'k Bytes>) {
         let mut state = self.0.lock();
         let Some(watched) = state.active(table) else { return };
-        let KeySet { hasher, hashes } = &mut watched.touched;
-        hashes.extend(keys.filter(|key| is_within(&watched.ranges, key)).map(|key| hasher.hash_one(&key[..])));
-        if hashes.len() > MAX_TOUCHED_KEYS {
-            watched.fail("too many of its rows changed meanwhile: verify it at a quieter time");
+        if let Err(why) = keys.filter(|key| is_within(&watched.ranges, key)).try_for_each(|key| watched.touched.insert(key)) {
+            watched.fail(why);
         }
     }
 
@@ -154,7 +136,8 @@ impl Probe {
 
     /// Begins a watch on some ranges at the table's next published checkpoint. There is one watch at a time.
     pub(super) async fn watch(&self, table: usize, ranges: Arc<[KeyRange]>) -> Result<(Watch<'_>, Followed)> {
-        let watched = Watched { table, ranges, touched: KeySet::default(), last: None, failure: None, repairs: None, is_repairing: false };
+        let watched =
+            Watched { table, ranges, touched: TouchedKeys::default(), last: None, failure: None, repairs: None, is_repairing: false };
         self.0.lock().watched = Some(watched);
         let watch = Watch(self);
         let first = watch.reach(|_| true).await?;
@@ -182,7 +165,7 @@ impl Watched {
     }
 
     fn fail(&mut self, why: &str) {
-        (self.failure, self.touched) = (Some(Failure::transient(why)), KeySet::default());
+        (self.failure, self.touched) = (Some(Failure::transient(why)), TouchedKeys::default());
     }
 }
 
@@ -211,11 +194,11 @@ impl Watch<'_> {
     }
 
     /// Reads the keys that the stream has written so far.
-    pub fn touched<T>(&self, read: impl FnOnce(&KeySet) -> T) -> Result<T> {
+    pub fn touched<T>(&self, read: impl FnOnce(&TouchedKeys) -> T) -> Result<T> {
         self.with(|watched| read(&watched.touched))
     }
 
-    pub fn into_touched(self) -> Result<KeySet> {
+    pub fn into_touched(self) -> Result<TouchedKeys> {
         self.with(|watched| std::mem::take(&mut watched.touched))
     }
 
