@@ -95,7 +95,7 @@ impl Project {
 
     /// What says what the derived tables are: `derived/`, `sources/`, `seeds/`, `macros/` and `stele.yaml`.
     pub fn definitions(&self) -> Result<Definitions> {
-        // A gateway of an earlier release would ignore them.
+        // They would not be uploaded, so the gateway could not report them.
         let unknown = self.files.keys().filter(|path| !path.starts_with(TESTS)).filter_map(|path| unknown_file(path));
         let unknown: Vec<_> = unknown.map(|problem| problem.to_string()).collect();
         anyhow::ensure!(unknown.is_empty(), "{}", unknown.join("\n"));

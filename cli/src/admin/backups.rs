@@ -210,10 +210,7 @@ async fn schedule(args: ScheduleArgs) -> Result<()> {
     }
     let mut wanted = json!({"location": location, "every": every, "keep": keep, "bytes_per_second": bytes_per_second});
     wanted["point_in_time"] = json!(!no_point_in_time);
-    // An older gateway refuses the member.
-    if continuous {
-        wanted["continuous"] = json!(true);
-    }
+    wanted["continuous"] = json!(continuous);
     client.done(client.request(Method::PUT, &path).json(&wanted)).await?;
     println!("scheduled backups are enabled; `stele admin backup list` shows them");
     Ok(())

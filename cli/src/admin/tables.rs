@@ -190,10 +190,7 @@ pub fn restore_request(source: &SourceArgs, selection: &SelectionArgs) -> Result
         }
         (false, _) => source.document("clone").map(Value::Object),
     }?;
-    // An earlier release refuses the member.
-    if *allow_unprotected {
-        request["allow_unprotected"] = json!(true);
-    }
+    request["allow_unprotected"] = json!(allow_unprotected);
     Ok(request)
 }
 
@@ -203,11 +200,9 @@ pub async fn restore(mut request: Value, name: &str, wait: &WaitArgs) -> Result<
     begin(wait, &request).await
 }
 
-/// Adds the field to a request only if it is set, because earlier releases reject it.
+/// The request with the field `drop_frozen`.
 pub fn with_drop_frozen(mut request: Value, drop_frozen: bool) -> Value {
-    if drop_frozen {
-        request["drop_frozen"] = json!(true);
-    }
+    request["drop_frozen"] = json!(drop_frozen);
     request
 }
 

@@ -19,13 +19,15 @@ use crate::print::StreamEscaper;
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use problem::refusal;
-use reqwest::header::{AUTHORIZATION, HeaderMap, WWW_AUTHENTICATE};
+use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use reqwest::redirect::{Action, Attempt, Policy};
 use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io::{IsTerminal, Write};
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::OnceCell;
 
 pub use author::{ChangeArgs, made_by};
 pub use problem::ErrorResponse;
@@ -36,6 +38,9 @@ pub use trust::{TrustArgs, trusting};
 pub const NDJSON: &str = "application/x-ndjson";
 /// An Arrow IPC stream.
 pub const ARROW: &str = "application/vnd.apache.arrow.stream";
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The answers of a gateway that lacks a parameter, a route or a method.
+const UNKNOWN_REQUEST: [StatusCode; 3] = [StatusCode::BAD_REQUEST, StatusCode::NOT_FOUND, StatusCode::METHOD_NOT_ALLOWED];
 
 /// The option that selects a gateway.
 #[derive(Clone, Debug, Args)]
@@ -52,6 +57,8 @@ pub struct Client {
     base: Url,
     /// Sent along with each request.
     author: HeaderMap,
+    /// The gateway's version. It is asked for after the first [`UNKNOWN_REQUEST`], so that other commands need no extra request.
+    version: Arc<OnceCell<Option<String>>>,
 }
 
 impl Client {
@@ -64,12 +71,12 @@ impl Client {
         );
         // A query may compute long before its first byte; a read timeout still ends a dead connection.
         let http = trusting(reqwest::Client::builder())?
-            .connect_timeout(Duration::from_secs(5))
+            .connect_timeout(CONNECT_TIMEOUT)
             .read_timeout(Duration::from_secs(600))
             .redirect(Policy::custom(redirect))
             .build()
             .context("cannot create an HTTP client")?;
-        Ok(Self { http, base, author: author::user() })
+        Ok(Self { http, base, author: author::user(), version: Arc::default() })
     }
 
     /// Lets read replicas answer its reads.
@@ -113,7 +120,20 @@ impl Client {
             let header = credentials::authorization(self.base()).await?;
             request.headers_mut().extend(header.map(|header| (AUTHORIZATION, header)));
         }
-        Ok(throttle::execute(&self.http, request).await.map_err(|e| self.unreachable(&e))??)
+        let credential = request.headers().get(AUTHORIZATION).cloned();
+        let outcome = throttle::execute(&self.http, request).await.map_err(|e| self.unreachable(&e))?;
+        if outcome.as_ref().is_err_and(|refused| UNKNOWN_REQUEST.contains(&refused.status))
+            && let Some(version) = self.version.get_or_init(|| self.ask_version(credential)).await
+        {
+            upgrade::check_gateway(self.base(), version)?;
+        }
+        Ok(outcome?)
+    }
+
+    async fn ask_version(&self, credential: Option<HeaderValue>) -> Option<String> {
+        let headers = credential.map(|credential| (AUTHORIZATION, credential)).into_iter().collect();
+        let response = self.request(Method::GET, &["admin", "process"]).headers(headers).timeout(CONNECT_TIMEOUT).send().await.ok()?;
+        Some(response.json::<serde_json::Value>().await.ok()?["version"].as_str()?.to_owned())
     }
 
     /// The server's `WWW-Authenticate` header, or `None` if it needs no login.
@@ -237,6 +257,23 @@ mod tests {
         assert!(Client::new("localhost:8080").is_err());
         assert!(Client::new("ftp://x").is_err());
         assert_eq!(Client::new("https://localhost/stele/").unwrap().base(), "https://localhost/stele");
+    }
+
+    #[tokio::test]
+    async fn a_gateway_that_is_too_old_is_named_as_the_cause() {
+        for (version, is_too_old) in [("0.3.0", true), ("0.4.0", false)] {
+            let process = axum::routing::get(move || async move { axum::Json(serde_json::json!({ "version": version })) });
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let client = Client::new(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
+            let server = tokio::spawn(async move { axum::serve(listener, axum::Router::new().route("/v1/admin/process", process)).await });
+            let error = client.done(client.request(Method::GET, &["tables"])).await.unwrap_err();
+            assert_eq!(
+                (error.to_string().contains("upgrade the cluster"), error.is::<ErrorResponse>()),
+                (is_too_old, !is_too_old),
+                "{error}"
+            );
+            server.abort();
+        }
     }
 
     #[tokio::test]

@@ -8,14 +8,12 @@ use common::ids::TableId;
 use reqwest::StatusCode;
 use serde_json::Value;
 
-/// The id of `table`. `None` if the table does not exist, or if the gateway does not report ids, as in release 0.1.0.
+/// The id of `table`. `None` if the table does not exist.
 pub async fn table_id(client: &Client, table: &str) -> Result<Option<TableId>> {
     match client.get::<Value>(&["tables", table, "ingest", "packed"]).await {
         Ok(layout) => Ok(layout["table"]["id"].as_u64().map(TableId)),
-        Err(e) => match e.downcast_ref::<ErrorResponse>().map(|response| response.status) {
-            Some(StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED) => Ok(None),
-            _ => Err(e),
-        },
+        Err(e) if e.downcast_ref::<ErrorResponse>().is_some_and(|response| response.status == StatusCode::NOT_FOUND) => Ok(None),
+        Err(e) => Err(e),
     }
 }
 

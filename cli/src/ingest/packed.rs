@@ -9,8 +9,7 @@ use gateway::api::PackedLayout;
 use reqwest::StatusCode;
 use std::sync::Arc;
 
-/// An encoder for `table`, and the size of the loads that the gateway wants. `None` if the rows have to be sent as NDJSON, which is all
-/// that a gateway of release 0.1.0 takes.
+/// An encoder for `table`, and the size of the loads that the gateway wants. `None` if the rows have to be sent as NDJSON.
 pub async fn encoder(client: &Client, table: &str, mode: WriteMode) -> Option<(LoadEncoder, usize)> {
     let layout = client.get::<PackedLayout>(&["tables", table, "ingest", "packed"]).await;
     let layout = layout.inspect_err(|e| tracing::debug!("rows are sent as NDJSON: {e:#}")).ok()?;
@@ -33,10 +32,10 @@ fn survives_json(table: &Table) -> bool {
     !table.key.is_empty() && table.spec.from.iter().all(|(name, path)| name == path || !is_declared(path))
 }
 
-/// Whether a packed batch or a load may have failed because the gateway lacks the route, or because the table has changed.
+/// Whether a packed batch or a load may have failed because the table has changed.
 ///
-/// A gateway without the route may close the connection before the client has read its response.
+/// The gateway may then close the connection before the client has read its response.
 pub fn needs_json(error: &anyhow::Error) -> bool {
     let status = error.downcast_ref::<ErrorResponse>().map(|response| response.status);
-    matches!(status, None | Some(StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED | StatusCode::CONFLICT))
+    matches!(status, None | Some(StatusCode::CONFLICT))
 }

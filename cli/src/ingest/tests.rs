@@ -340,22 +340,20 @@ async fn load_four_rows(client: &Client) -> Summary {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_without_the_packed_route_gets_the_same_rows_as_ndjson() {
+async fn rows_that_were_packed_for_another_schema_are_sent_again_as_ndjson() {
     let bodies = Arc::new(Mutex::new(String::new()));
     let seen = bodies.clone();
     let ingest = move |body: String| {
         seen.lock().push_str(&body);
         std::future::ready(Json(json!({"rows": body.lines().count(), "failed": 0})))
     };
-    let released = axum::Router::new()
+    let gateway = axum::Router::new()
+        .route("/v1/tables/{table}/ingest/packed", post(|_: bytes::Bytes| std::future::ready(StatusCode::CONFLICT)))
         .route("/v1/tables/{table}/ingest", post(ingest))
         .route("/v1/tables/{table}/ingests/{ingest}", any(|| std::future::ready(StatusCode::NO_CONTENT)));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = Client::new(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
-    let server = tokio::spawn(async move { axum::serve(listener, released).await });
-    assert!(super::packed::encoder(&client, "a.b", WriteMode::Merge).await.is_none());
-
-    // In a rolling upgrade, one gateway may describe the table, and another one receive the rows.
+    let server = tokio::spawn(async move { axum::serve(listener, gateway).await });
     let summary = load_four_rows(&client).await;
     assert_eq!((summary.stored, summary.failed, summary.overwritten), (3, 1, 1));
     assert_eq!(*bodies.lock(), "{\"id\":1,\"name\":\"ann\"}\n{\"id\":2,\"name\":\"bob\"}\n{\"id\":1,\"name\":\"eve\"}\n");

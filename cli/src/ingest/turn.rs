@@ -37,9 +37,6 @@ impl Turn {
     pub async fn run<F: Future<Output = Result<()>>>(&self, client: &Client, work: impl FnOnce(u64) -> F) -> Result<()> {
         let number = self.enter(client).await?;
         let mut work = Box::pin(work(number));
-        if number == 0 {
-            return work.await;
-        }
         let outcome = loop {
             if let Ok(outcome) = tokio::time::timeout(INGEST_TTL / 4, &mut work).await {
                 break outcome;
@@ -50,13 +47,12 @@ impl Turn {
         outcome.and(self.leave(client).await)
     }
 
-    /// Waits for the turn. The number is 0 if the gateway has no turns, as up to release 0.3.0.
+    /// Waits for the turn. Returns its number.
     async fn enter(&self, client: &Client) -> Result<u64> {
         let (mut held, mut began) = (self.held.lock().await, Some(Instant::now()));
         let attempt = || async {
             match self.take(client).await {
                 Err(e) if has_status(&e, StatusCode::TOO_MANY_REQUESTS) => Ok(None),
-                Err(e) if has_status(&e, StatusCode::NOT_FOUND) => Ok(Some(0)),
                 taken => taken.map(Some),
             }
         };
@@ -69,10 +65,8 @@ impl Turn {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         };
-        if number > 0 {
-            ensure!(held.users == 0 || held.number == number, LOST);
-            (held.users, held.number) = (held.users + 1, number);
-        }
+        ensure!(held.users == 0 || held.number == number, LOST);
+        (held.users, held.number) = (held.users + 1, number);
         Ok(number)
     }
 

@@ -179,8 +179,7 @@ async fn attempt(client: &Client, job: &Upload, batch: &Batch) -> Result<Ingeste
     // The gateway refuses packed rows of another table id, but an NDJSON request carries no id.
     check_table_id(client, &job.table, job.table_id).await?;
     let request = client.request(Method::POST, &["tables", &job.table, "ingest"]);
-    // A gateway of release 0.1.0 rejects the parameter, so the default is not spelled out.
-    let request = if job.replaces { request.query(&[("mode", "replace")]) } else { request };
+    let request = request.query(&[("mode", if job.replaces { "replace" } else { "merge" })]);
     client.json(request.header(CONTENT_TYPE, NDJSON).body(batch.ndjson()?)).await
 }
 

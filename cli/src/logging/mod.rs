@@ -1,7 +1,7 @@
 //! Logs on stderr, trace export and the metrics of the process.
 //!
 //! `STELE_LOG` filters the logs (such as `info` or `warn,gateway=debug`), and `STELE_LOG_FORMAT` selects `text` or `json`.
-//! Log targets are module paths. Some targets also have an alias, so that existing filters keep working.
+//! Log targets are module paths. The target `gateway` also covers the crates that do the work of that role.
 //!
 //! - `json` formats log lines as JSON.
 //! - `otlp` exports spans.
@@ -41,50 +41,15 @@ static JSON_FORMAT: OnceLock<JsonFormat> = OnceLock::new();
 
 type BoxedLayer = Box<dyn Layer<Registry> + Send + Sync>;
 
-/// Log target aliases: a directive for the first target, or for a module below it, also applies to the second.
-///
-/// An alias also applies to the results of those before it. General aliases come first, because
-/// a later directive replaces an earlier one for the same target.
-const TARGET_ALIASES: &[(&str, &str)] = &[
-    ("access", "access_policy"),
-    ("pgsql", "sql_dialect"),
-    ("derived", "sql_dialect::parse"),
-    ("tabular", "file_reader"),
-    ("transport", "tls"),
-    ("gateway", "runner"),
-    ("gateway", "query"),
-    ("gateway", "cluster_client"),
-    ("common", "protocol"),
-    ("gateway::runner", "runner"),
-    ("gateway::sql", "query"),
-    ("gateway::cluster", "cluster_client"),
-    ("gateway::rows", "cluster_client::rows"),
-    ("common::surroundings", "protocol::runtime"),
-    ("derived::sql", "sql_dialect::parse"),
-    ("runner", "operations"),
-    ("runner::execute", "runner::publish"),
-    ("runner::compute", "runner::execute"),
-    ("runner::refresh", "runner::execute"),
-    ("runner::target", "runner::table"),
-    ("runner::materialize", "runner::table"),
-    ("runner::status", "runner::report"),
-    ("runner::events", "runner::report"),
-    ("runner::window_query", "runner::queries"),
-    ("storage::log", "storage::wal"),
-];
+/// The crates that a directive for `gateway` also applies to.
+const GATEWAY_CRATES: [&str; 4] = ["runner", "operations", "query", "cluster_client"];
 
-/// Adds a directive for each alias in `filter`. The user's own directives come last, so that they win.
-fn expand_aliases(filter: &str) -> String {
-    let mut aliased: Vec<String> = Vec::new();
-    for (alias, target) in TARGET_ALIASES {
-        let rests =
-            aliased.iter().map(String::as_str).chain(filter.split(',')).filter_map(|directive| directive.trim().strip_prefix(*alias));
-        let matches = rests.filter(|rest| rest.is_empty() || rest.starts_with(['=', '[']) || rest.starts_with("::"));
-        let added: Vec<_> = matches.map(|rest| format!("{target}{rest}")).collect();
-        aliased.extend(added);
-    }
-    aliased.push(filter.to_owned());
-    aliased.join(",")
+/// Repeats the directives for `gateway` for its crates. The user's own directives come last, so that they win.
+fn expand_gateway(filter: &str) -> String {
+    let levels = filter.split(',').filter_map(|directive| directive.trim().strip_prefix("gateway"));
+    let levels = levels.filter(|rest| rest.is_empty() || rest.starts_with(['=', '[']));
+    let added = levels.flat_map(|rest| GATEWAY_CRATES.map(|target| format!("{target}{rest}")));
+    added.chain([filter.to_owned()]).collect::<Vec<_>>().join(",")
 }
 
 /// Keeps the metrics of the process registered. Dropping it exports the remaining spans, for at most [`FLUSH_TIMEOUT`].
@@ -157,7 +122,7 @@ fn keep_warnings(directives: &str) -> String {
 /// The filter in front of all layers, which makes a disabled span or event almost free.
 fn filter(default: &str, traces: bool) -> Result<EnvFilter> {
     let directives = variable("STELE_LOG").unwrap_or_else(|| default.to_owned());
-    let filter = EnvFilter::try_new(expand_aliases(&keep_warnings(&directives)))
+    let filter = EnvFilter::try_new(expand_gateway(&keep_warnings(&directives)))
         .with_context(|| format!("STELE_LOG '{directives}': write a filter such as info or warn,gateway=debug"))?;
     let level = if traces { "debug" } else { "off" };
     Ok(filter.add_directive(format!("{TRACE_TARGET}={level}").parse()?))
@@ -204,7 +169,7 @@ mod tests {
     /// The most verbose level that a filter enables for each target.
     macro_rules! levels {
         ($filter:expr, $($target:literal),+) => {{
-            let subscriber = tracing_subscriber::fmt().with_env_filter(EnvFilter::try_new(expand_aliases($filter)).unwrap()).finish();
+            let subscriber = tracing_subscriber::fmt().with_env_filter(EnvFilter::try_new(expand_gateway($filter)).unwrap()).finish();
             tracing::subscriber::with_default(subscriber, || {
                 [$(if tracing::enabled!(target: $target, tracing::Level::DEBUG) {
                     "debug"
@@ -255,18 +220,14 @@ mod tests {
     }
 
     #[test]
-    fn directives_apply_to_their_aliases_unless_the_target_has_its_own() {
+    fn a_directive_for_the_gateway_applies_to_its_crates_unless_they_have_their_own() {
         for (filter, expected) in [
             ("info", "info info info info info info"),
             ("warn,gateway=debug", "debug debug debug debug - -"),
             ("gateway", "debug debug debug debug - -"),
             ("gateway::rest=debug", "debug - - - - -"),
-            ("gateway::runner=debug,gateway=info", "info debug info info - -"),
-            ("gateway::runner::execute=debug,gateway::sql=info,gateway::cluster=debug", "- debug info debug - -"),
-            ("runner=info,gateway=debug,gateway::runner=debug", "debug info debug debug - -"),
-            ("common=info,storage::log=debug", "- - - - info debug"),
-            ("common::rpc=debug,storage::wal=info,storage::log=debug", "- - - - debug info"),
-            ("gateways=debug,storage::logs=debug", "- - - - - -"),
+            ("runner=info,gateway=debug", "debug info debug debug - -"),
+            ("gateways=debug,storage::wal=info", "- - - - - info"),
         ] {
             assert_eq!(levels(filter), expected, "{filter}");
         }

@@ -145,7 +145,7 @@ pub trait Source: Send + Sync {
 
     /// Whether a column's values may have been rewritten between two of its [revisions](crate::SourceColumn::revision).
     ///
-    /// `known` may have been stored by an earlier release.
+    /// `known` is a stored value, so it may have a former notation.
     fn is_rewritten(&self, known: &str, present: &str) -> bool {
         known != present
     }

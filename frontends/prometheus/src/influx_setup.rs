@@ -12,7 +12,7 @@ use gateway::frontend::Frontend;
 use gateway::timeseries::Api;
 use serde_json::{Value, json};
 
-/// The InfluxDB release that has both `/write` and `/api/v2/write`.
+/// The InfluxDB version that has both `/write` and `/api/v2/write`.
 const VERSION: &str = "1.8.0";
 const HEADERS: [(&str, &str); 2] = [("x-influxdb-version", VERSION), ("x-influxdb-build", "Stele")];
 const MAX_FORM_BYTES: usize = 64 << 10;

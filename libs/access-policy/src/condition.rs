@@ -29,7 +29,7 @@ pub enum Operator {
     IsNull,
     /// `IS NOT NULL`.
     IsNotNull,
-    /// A match of a regular expression. Release 0.2.0 cannot read it.
+    /// A match of a regular expression.
     Matches(String),
     /// The negation of [`Self::Matches`].
     NotMatches(String),

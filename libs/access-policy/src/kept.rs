@@ -7,7 +7,7 @@ use common::ids::TableId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The key of the replicated record that holds [`Kept`]. It is separate from the policy, which release 0.2.0 must still decode.
+/// The key of the replicated record that holds [`Kept`].
 pub const KEPT_RECORD: &str = "access/kept";
 
 /// Privacy tags by column.

@@ -26,7 +26,7 @@ pub use grant::{Grant, Object, Right, SYSTEM_DATASET};
 pub use kept::{KEPT_RECORD, Kept, Rules, Safeguards, Tags};
 pub use key::PolicyKey;
 pub use mask::Mask;
-pub use policy::{POLICY_RECORD, Policy, PolicyChange, Role, RowRule, StoredPolicy};
+pub use policy::{NOTICES_RECORD, POLICY_RECORD, Policy, PolicyChange, Role, RowRule, StoredPolicy};
 pub use principal::{ADMIN_ROLE, Principal, check_role_name};
 pub use privileges::Privileges;
 pub use row_filter::RowFilter;

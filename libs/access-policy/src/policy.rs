@@ -11,8 +11,10 @@ use std::fmt;
 
 /// The key of the replicated record that holds the [`StoredPolicy`].
 pub const POLICY_RECORD: &str = "access/policy";
+/// The key of the record with warnings about the applied policy, as a list of lines. They hold until the policy changes.
+pub const NOTICES_RECORD: &str = "access/notices";
 
-/// The applied policy. A release that does not know one of its fields refuses to read it, and so grants nothing.
+/// The applied policy. One with an unknown field does not decode, and so grants nothing.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StoredPolicy {
@@ -102,7 +104,7 @@ impl Policy {
             .symmetric_difference(&is)
             .map(|statement| PolicyChange { added: is.contains(statement), statement: statement.clone() })
             .collect();
-        // An earlier release may have given the same SQL another meaning.
+        // The stored condition of the same SQL may have another meaning.
         for (table, rules) in &new.row_policies {
             for (role, rule) in rules {
                 let old = self.row_policies.get(table).and_then(|rules| rules.get(role));

@@ -8,8 +8,6 @@ use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-/// The CLI of release 0.2.0 recognizes a quota by these words.
-const QUOTA_REACHED: &str = "has reached its quota";
 /// A bucket holds the requests of this time.
 const BURST: Duration = Duration::from_secs(1);
 const CONCURRENCY_RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -60,7 +58,7 @@ impl Limiters {
     pub fn admit(&self, quota: &Quota, name: &str, now: Duration) -> Result<Permit> {
         let reject = |limit: &'static str, amount: String, wait: Duration| {
             REJECTIONS.get_or_create(&[("scope", quota.scope.as_str()), ("limit", limit)]).inc();
-            Error::exhausted(format!("{} '{name}' {QUOTA_REACHED} of {amount}: retry later", quota.scope), wait)
+            Error::exhausted(format!("{} '{name}' has reached its quota of {amount}: retry later", quota.scope), wait)
                 .with_reason(Reason::QuotaReached)
         };
         let key = (quota.scope, name.to_owned());

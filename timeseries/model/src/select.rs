@@ -26,9 +26,9 @@ pub enum SelectOutput {
     LabelNames,
     /// At least one series for each value of this label.
     LabelValues(String),
-    /// Only the samples that are native histograms. Tablet servers of release 0.2.0 refuse it.
+    /// Only the samples that are native histograms.
     Histograms,
-    /// As [`Self::Samples`], with the expired samples that compaction has not removed yet. Release 0.2.0 refuses it too.
+    /// As [`Self::Samples`], with the expired samples that compaction has not removed yet.
     StoredSamples,
 }
 

@@ -60,7 +60,7 @@ pub fn read_series(bytes: &[u8]) -> Result<Vec<Series>> {
     Ok(series)
 }
 
-/// Encodes the composite values of a response. They travel apart from the floats, where release 0.2.0 ignores them.
+/// Encodes the composite values of a response. They travel apart from the floats.
 pub fn write_composites(series: &[Series]) -> Vec<u8> {
     let mut out = Vec::new();
     for (position, series) in series.iter().enumerate() {

@@ -8,6 +8,9 @@
 //! 3. Code outside this crate refuses the state that it has yet to migrate.
 
 mod m01_cluster_version;
+mod m02_cron_patterns;
+mod m03_promql_version;
+mod m04_access_notices;
 
 use cluster_client::Cluster;
 use common::Result;
@@ -35,4 +38,5 @@ pub(crate) struct Migration {
 }
 
 /// In the order in which they run.
-pub(crate) const ALL: &[Migration] = &[m01_cluster_version::MIGRATION];
+pub(crate) const ALL: &[Migration] =
+    &[m01_cluster_version::MIGRATION, m02_cron_patterns::MIGRATION, m03_promql_version::MIGRATION, m04_access_notices::MIGRATION];

@@ -15,7 +15,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 #[derive(Serialize, Deserialize)]
 pub struct Renewal {
     token_endpoint: String,
-    /// Release 0.2.0 did not save it.
+    /// If it is absent, a logout asks the provider for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     revocation_endpoint: Option<String>,
     client_id: String,

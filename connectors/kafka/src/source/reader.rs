@@ -183,7 +183,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Each sample of the heads describes the topics, which renews their ids. A position of release 0.3.0 has none yet.
+    /// Each sample of the heads describes the topics, which renews their ids. A stored position may have none yet.
     fn check_ids(&mut self, events: &mut Vec<Event>) {
         for (name, topic) in self.topics.iter_mut().filter(|(_, topic)| topic.halt.is_none()) {
             if continuity::has_other_id(&self.brokers.cluster, name, &topic.notes) {

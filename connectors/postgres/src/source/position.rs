@@ -1,4 +1,4 @@
-//! Positions in the WAL, written as `LSN@SYSTEM_ID/TIMELINE#SETTINGS.MEMBER proof=ANCHOR`. Those of release 0.2 have no anchor.
+//! Positions in the WAL, written as `LSN@SYSTEM_ID/TIMELINE#SETTINGS.MEMBER proof=ANCHOR`. A stored one may lack the anchor.
 
 use connector_api::{Failure, PROOF_SEPARATOR, Result};
 use std::fmt;
@@ -21,7 +21,7 @@ pub(super) struct Anchor {
     pub end: PgLsn,
     /// The ID of a transaction, or `None` for a snapshot.
     pub transaction: Option<u32>,
-    /// The time of the commit, or the start time of the snapshot's server. In microseconds. 0 for a position of release 0.2.
+    /// The time of the commit, or the start time of the snapshot's server. In microseconds. 0 if it is unknown.
     pub time: i64,
 }
 
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn positions_of_both_releases_keep_their_text() {
+    fn positions_with_and_without_an_anchor_keep_their_text() {
         for text in ["0/1A@77/1#735.16400", "0/1A@77/1#735.0 proof=0/10.0.5", "1/1A@77/2#735.16400 proof=0/FF.812.1767225600000000"] {
             assert_eq!(WalPosition::parse(text).unwrap().to_string(), text);
         }

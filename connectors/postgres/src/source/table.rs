@@ -128,7 +128,7 @@ impl Table {
             || self.leaves().any(|leaf| leaf.logs_rows && leaf.generated.contains(&Generated::Stored))
     }
 
-    /// A revision counts only for a table that release 0.2 has copied, until it has an origin.
+    /// A revision counts only for a table that has no origin yet.
     pub fn layout(&self) -> Layout {
         let described = |column: &Column| SourceColumn {
             name: column.name.clone(),

@@ -172,7 +172,7 @@ impl Schemas<'_> {
     fn usage(&self, readers: &[&Binding]) -> Option<String> {
         let key_id = |binding: &Binding| self.hash_key.filter(|_| binding.hash).map(|key| hex::encode(hmac::sign(key, b"")));
         let mut described: Vec<_> = readers.iter().map(|b| json!([b.name, b.ty, b.place.path, b.removals, key_id(b)])).collect();
-        // The hash of an exact conversion must stay the one that earlier releases have stored.
+        // The hash is stored, and a change of it copies the table again. An exact conversion therefore adds nothing.
         described.extend(readers.iter().filter(|b| b.conversion != Conversion::default()).map(|b| json!([b.name, b.conversion])));
         let digest = digest::digest(&digest::SHA256, json!(described).to_string().as_bytes());
         (!readers.is_empty()).then(|| hex::encode(&digest.as_ref()[..8]))

@@ -3,7 +3,7 @@
 //! Invariant: a table's checkpoint version holds exactly the events before the stored position, unless its [`CopyState`] says that it is
 //! ahead. Both change in one commit.
 
-use super::table::{CapturedTable, CopyState, PendingCopy, TableState};
+use super::table::{CapturedTable, CopyState, TableState};
 use super::target::Target;
 use crate::claim::next_epoch;
 use crate::worker::Context;
@@ -14,7 +14,7 @@ use protocol::catalog::RecordWrite;
 use protocol::connectors::captured::{Behind, Owner, Versions, WATERMARK};
 
 const POSITION: &str = "position";
-/// The position with its proof. Release 0.2 cannot parse that, and advances only the other record.
+/// Only read. Where [`POSITION`] lacks its proof, this record may have the same position with it.
 const PROVEN_POSITION: &str = "proven_position";
 const TABLES: &str = "tables/";
 /// Tables that are rolled back at once.
@@ -42,7 +42,7 @@ impl<'a> Ledger<'a> {
             tables.push(CapturedTable::load(target, claim.state(&part(name))?.unwrap_or_default()));
         }
         for some in tables.chunks_mut(CONCURRENT_ROLLBACKS) {
-            try_join_all(some.iter_mut().map(|table| recover_table(table, position.as_ref()))).await?;
+            try_join_all(some.iter_mut().map(|table| recover_table(table, position.is_some()))).await?;
         }
         let mut ledger = Self { context, tables, position, watermark: claim.state(WATERMARK)? };
         ledger.save().await?;
@@ -160,10 +160,7 @@ impl<'a> Ledger<'a> {
     pub async fn save(&mut self) -> Result<()> {
         let Context { claim, connector, .. } = self.context;
         let plain = self.position.as_deref().map(|position| without_proof(position).to_owned());
-        let mut writes = vec![claim.put(POSITION, &plain)?];
-        writes.extend(
-            self.position.as_ref().filter(|_| self.position != plain).map(|proven| claim.put(PROVEN_POSITION, proven)).transpose()?,
-        );
+        let mut writes = vec![claim.put(POSITION, &self.position)?];
         writes.extend(self.watermark.map(|time| claim.put(WATERMARK, &time)).transpose()?);
         for index in 0..self.tables.len() {
             if !self.tables[index].is_followed() {
@@ -176,17 +173,14 @@ impl<'a> Ledger<'a> {
     }
 }
 
-async fn recover_table(table: &mut CapturedTable, position: Option<&Position>) -> Result<()> {
+async fn recover_table(table: &mut CapturedTable, has_position: bool) -> Result<()> {
     table.target.cluster.fence(&table.target.table, table.target.epoch).await?;
     table.roll_back().await?;
-    let Some(position) = position else {
+    if !has_position {
         table.discard();
-        return Ok(());
-    };
-    // Release 0.2 copied while the stream stood still.
-    if let Some(copy) = table.state.copy.take_if(|_| table.versions.checkpoint.is_none()) {
-        table.state.pending = Some(PendingCopy { start: copy.start, chunks: Some(copy.chunks), ..PendingCopy::at(position) });
     }
+    // Only a checkpoint can be ahead of the stream.
+    table.state.copy.take_if(|_| table.versions.checkpoint.is_none());
     table.state.pending.take_if(|copy| !copy.is_resumable());
     Ok(())
 }

@@ -16,7 +16,7 @@ pub(super) struct MessageRules {
     private: PrivatePaths,
     /// The subject's column, and its place.
     subject: Option<(String, Place)>,
-    /// Whether a private member in the row key is refused. Release 0.2.0 has accepted it, in the topics that have no revision.
+    /// Whether a private member in the row key is refused. It is not in a topic whose key has no revision.
     is_strict: bool,
     /// Whether a row key has had a private value.
     has_exposed: AtomicBool,

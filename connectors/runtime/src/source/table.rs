@@ -12,13 +12,13 @@ use protocol::connectors::captured::{Behind, Owner, Versions};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// What a source remembers of one table. An earlier release ignores the fields that it lacks, and copies a table without a checkpoint.
+/// What a source remembers of one table.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct TableState {
     /// The source table that was copied.
     pub remote: String,
-    /// Its [`identity`](connector_api::Source::identity). Releases up to 0.3.0 stored none.
+    /// Its [`identity`](connector_api::Source::identity). A stored state may lack it.
     pub identity: Option<String>,
     /// The last resnapshot request that was accepted.
     pub request: u64,
@@ -51,7 +51,7 @@ impl TableState {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct CopyState {
     pub start: Position,
-    /// The remaining chunks of a copy that release 0.2 has begun.
+    /// Always empty. The gateways of cluster version 4 require the field.
     pub chunks: Vec<String>,
     pub end: Option<Position>,
 }

@@ -3,14 +3,12 @@
 //! - `forecast` predicts the catalog after a change.
 //! - `comparison` finds the protection that the change must keep, and the access that it widens.
 //! - `reach` limits that comparison to the tables that a change can affect.
-//! - `upgrade` reports what has changed for a policy that an earlier release has applied.
 
 mod comparison;
 mod forecast;
 mod reach;
-mod upgrade;
 
-use access_policy::{KEPT_RECORD, Kept, POLICY_RECORD, Policy, PolicyChange, Right, StoredPolicy, Widening, spec_losses};
+use access_policy::{KEPT_RECORD, Kept, NOTICES_RECORD, POLICY_RECORD, Policy, PolicyChange, Right, StoredPolicy, Widening, spec_losses};
 use common::schema::{Table, TableKind, TableSpec};
 use common::{Error, Result};
 use comparison::{Compared, Comparison, State};
@@ -112,8 +110,9 @@ impl PolicyPlan {
         // A restore can bring a row policy before the cluster has an access policy.
         let kept = catalog.record(KEPT_RECORD).map(|record| record.parse::<Kept>()).transpose()?.unwrap_or_default();
         let (confirm, old) = (applied.is_some(), applied.unwrap_or_else(|| StoredPolicy { kept, ..empty_policy() }));
-        if has_files && caller.is_admin() {
-            self.warnings.extend(upgrade::report(catalog, &old));
+        let notices = catalog.record(NOTICES_RECORD).zip(catalog.record(POLICY_RECORD));
+        if let Some((notices, _)) = notices.filter(|(notices, policy)| has_files && caller.is_admin() && policy.version < notices.version) {
+            self.warnings.extend(notices.parse::<Vec<String>>()?);
         }
         if plan.is_empty() && renamed.is_empty() && seeds.is_empty() && self.write.is_none() && old.kept.tables.is_empty() {
             return Ok(());

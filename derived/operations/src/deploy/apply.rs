@@ -184,7 +184,7 @@ pub async fn apply(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOption
         cluster.submit(if let Some((kind, detail)) = note { command.noted(kind, detail) } else { command }).await?;
         found.warnings.extend(crate::erasure::wait_for_ledger(cluster, since).await);
     }
-    found.warnings.extend(planned.freshness.apply(cluster).await?);
+    planned.freshness.apply(cluster).await?;
     planned.declarations.apply(cluster).await?;
     for change in &plan.change {
         found.warnings.extend(column_changes::wait_for_tablets(cluster, &change.spec.name).await.err().map(|e| e.message));

@@ -12,7 +12,7 @@ use query::Sql;
 use query::authorization::Copier;
 use std::sync::Arc;
 
-/// Returns a warning for each table whose lineage the masters do not take, as during an upgrade.
+/// Returns a warning for each table whose lineage the masters do not take.
 pub(super) async fn record(sql: &Sql, puts: &[PutDefinition]) -> Result<Vec<String>> {
     let mut warnings = Vec::new();
     for put in puts {

@@ -11,7 +11,7 @@ use derived::deploy::plan::Plan;
 use derived::project::Compiled;
 use protocol::catalog::ddl::{Declaration, declaration_key};
 use protocol::catalog::{Catalog, RecordWrite};
-use protocol::environment::{NEXT, name_in, undo};
+use protocol::environment::{NEXT, name_in};
 use protocol::rpc::master::Command;
 use query::authorization::Caller;
 use std::collections::BTreeMap;
@@ -71,7 +71,7 @@ impl Declarations {
         Self(wanted)
     }
 
-    /// Stores them, once their tables exist. A master of release 0.2.0 would not delete a record with its table.
+    /// Stores them, once their tables exist.
     pub async fn apply(&self, cluster: &Cluster) -> Result<()> {
         let (catalog, mut writes) = (cluster.catalog(), Vec::new());
         for (name, wanted) in &self.0 {
@@ -81,7 +81,7 @@ impl Declarations {
                 None => RecordWrite::delete(declaration_key(table.id)),
             });
         }
-        if writes.is_empty() || catalog.record(undo::ENABLED).is_none() {
+        if writes.is_empty() {
             return Ok(());
         }
         cluster.submit(Command::write_records(writes)).await.map(drop)

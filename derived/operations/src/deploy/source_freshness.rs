@@ -2,11 +2,10 @@
 
 use access_policy::Right;
 use cluster_client::Cluster;
-use common::{ErrorKind, Result};
+use common::Result;
 use derived::project::Compiled;
 use protocol::catalog::table_state::{SourceFreshness, freshness_key};
 use protocol::catalog::{Catalog, RecordWrite};
-use protocol::environment::undo;
 use protocol::rpc::master::Command;
 use query::authorization::Caller;
 use std::collections::BTreeMap;
@@ -51,8 +50,7 @@ impl FreshnessPlan {
 
     /// The writes for the sources whose alerts change. They go with the definitions, so that a rollback can name them.
     pub fn changes(&self, catalog: &Catalog) -> Result<Vec<RecordWrite>> {
-        let has_undo = catalog.record(undo::ENABLED).is_some();
-        self.writes(catalog, |name| has_undo && self.changed.contains(name))
+        self.writes(catalog, |name| self.changed.contains(name))
     }
 
     fn writes(&self, catalog: &Catalog, is_wanted: impl Fn(&String) -> bool) -> Result<Vec<RecordWrite>> {
@@ -67,18 +65,9 @@ impl FreshnessPlan {
         Ok(writes)
     }
 
-    /// Stores the declarations, once their tables exist. Returns a warning if the masters refuse them, as those of release 0.1.0 do.
-    pub async fn apply(&self, cluster: &Cluster) -> Result<Option<String>> {
+    /// Stores the declarations, once their tables exist.
+    pub async fn apply(&self, cluster: &Cluster) -> Result<()> {
         let writes = self.writes(&cluster.catalog(), |_| true)?;
-        if writes.is_empty() {
-            return Ok(None);
-        }
-        match cluster.submit(Command::write_records(writes)).await {
-            Ok(_) => Ok(None),
-            Err(e) if matches!(e.kind, ErrorKind::FailedPrecondition | ErrorKind::InvalidArgument) => {
-                Ok(Some(format!("sources: their freshness is not stored, so apply again later: {}", e.message)))
-            }
-            Err(e) => Err(e),
-        }
+        if writes.is_empty() { Ok(()) } else { cluster.submit(Command::write_records(writes)).await.map(drop) }
     }
 }

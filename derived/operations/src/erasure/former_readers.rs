@@ -1,6 +1,6 @@
 //! Former readers: derived tables outside the scope of an erasure that may have been computed from its tables earlier.
 //!
-//! Releases up to 0.3.0 recorded no former inputs. Their derived tables may therefore have old versions of the subjects' rows. These are
+//! A table whose former inputs are incomplete may have old versions of the subjects' rows, and so may its readers. These versions are
 //! listed and not purged, because a purge ends a history for good.
 
 use super::receipt::Remainder;
@@ -10,7 +10,7 @@ use common::schema::{Table, TableKind};
 use common::time::Micros;
 use derived::Artifact;
 use protocol::catalog::Catalog;
-use protocol::catalog::erasure::{LINEAGE_ENABLED, upstream};
+use protocol::catalog::erasure::upstream;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ pub(super) fn list(catalog: &Catalog, scope: &Scope, now: Micros) -> Vec<Remaind
             continue;
         };
         let is_untraced = |read: &Arc<Table>| read.kind == TableKind::Derived && read.former_inputs.is_incomplete;
-        if catalog.record(LINEAGE_ENABLED).is_some() && !upstream(catalog, table.id).into_iter().any(is_untraced) {
+        if !upstream(catalog, table.id).into_iter().any(is_untraced) {
             continue;
         }
         if found.is_empty() {

@@ -7,13 +7,12 @@ use common::row::Row;
 use common::schema::Table;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
-use protocol::catalog::SSTABLE_V5;
 use series_model::{InclusiveTimeRange, Select, SelectOutput, Series, key};
 use std::sync::Arc;
 
 /// Their keys, as rows without cells. Other tables have none.
 pub(super) fn scan(cluster: &Arc<Cluster>, table: &Arc<Table>) -> BoxStream<'static, Result<Vec<Row>>> {
-    if !table.is_rollup() || cluster.catalog().record(SSTABLE_V5).is_none() {
+    if !table.is_rollup() {
         return stream::empty().boxed();
     }
     let rows = |Series { name, labels, times, .. }| {

@@ -1,6 +1,6 @@
 //! Missed erasures: a gateway that was cut off from the masters has the tables checked again when it returns.
 //!
-//! Tablets refuse its rows meanwhile, unless their servers run an earlier release.
+//! Tablets refuse its rows meanwhile, so this is a second line of defence.
 
 use super::receipt::{self, Erasure};
 use cluster_client::Cluster;

@@ -67,7 +67,7 @@ pub(super) async fn list(cluster: &Arc<Cluster>, scope: &Scope, leftovers: &Left
     all.extend(super::dead_letters::unlabelled(cluster, scope, &has_copies).await?.into_iter().map(letters));
     if changes.iter().any(|change| change.has_split_key() && has_copies(&change.table)) {
         let until = catalog.table(CHANGES_TABLE).and_then(|table| table.max_age()).map(|kept| now.after(kept).to_rfc3339());
-        all.push(entry("changes", CHANGES_TABLE, "split keys that an earlier release has logged", until.unwrap_or_default()));
+        all.push(entry("changes", CHANGES_TABLE, "logged split keys", until.unwrap_or_default()));
     }
     all.extend(scope.protected.iter().map(|name| entry("environment", name, "all rows: it has a protected table", "it is dropped")));
     all.extend(undeclared);
@@ -120,7 +120,7 @@ struct Change {
 }
 
 impl Change {
-    /// Release 0.2.0 quotes the key of a split, also when the split is cancelled.
+    /// Whether the detail quotes the key of a split or a cancelled split. New entries never do.
     fn has_split_key(&self) -> bool {
         (self.kind == "split" || self.kind == "cancel") && self.detail.contains(" at '")
     }

@@ -96,7 +96,7 @@ pub(crate) fn declares_subject(artifact: &Artifact) -> bool {
     artifact.spec.subject.is_some() && derived::definition::parse(&artifact.file, &artifact.yaml).is_ok_and(|found| found.subject.is_some())
 }
 
-/// Adds all tables that read an affected one, or have done so. Retired definitions stand in for the edges that an earlier release lacks.
+/// Adds all tables that read an affected one, or have done so. Retired definitions stand in for unrecorded edges.
 pub(super) fn add_readers(catalog: &Catalog, affected: &mut BTreeSet<TableId>) -> Result<()> {
     let mut edges: Vec<_> = catalog.definitions.values().flat_map(|d| inputs(catalog, d).map(|input| (input, d.table))).collect();
     for retired in catalog.retired.values() {

@@ -29,7 +29,6 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
     loop {
         let catalog = cluster.catalog();
         if let Err(e) = reconcile(&cluster, &catalog, &mut sizes).await {
-            // That is expected during a rolling upgrade.
             tracing::debug!(error = %e, "cannot record the automatic indexes; will retry");
             tokio::time::sleep(Timing::current().index_check_interval).await;
         }

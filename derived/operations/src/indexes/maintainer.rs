@@ -45,7 +45,7 @@ const MAX_INGEST_WAIT: Duration = Duration::from_secs(60);
 const UPDATES_PER_INGEST_WAIT: u64 = (MAX_INGEST_WAIT.as_millis() / UPDATE_INTERVAL.as_millis()) as u64;
 /// An update with fewer changed rows never waits.
 const MIN_CHANGES_FOR_WAIT: u64 = 10_000;
-/// An index that does not follow its table's retention is rebuilt, at most this often. That repeats only during a rolling upgrade.
+/// An index that does not follow its table's retention is rebuilt, at most this often.
 const MIN_SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// How long the entries of expired rows stay for a derived table that has yet to retract them.
 const MAX_EXPIRY_DELAY: Duration = Duration::from_secs(12 * 3600);

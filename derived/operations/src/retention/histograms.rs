@@ -11,7 +11,6 @@ use common::value::Value;
 use common::{Error, Result};
 use futures::TryStreamExt;
 use futures::stream::BoxStream;
-use protocol::catalog::SSTABLE_V5;
 use protocol::rpc::master::ExpiryStep;
 use runner::table::stored_row::checksum;
 use series_model::{InclusiveTimeRange, Select, SelectOutput, Series};
@@ -23,9 +22,6 @@ const BATCH_BYTES: usize = 4 << 20;
 
 /// Makes the roll-ups of the unexpired hours before `end` equal to their histograms. It writes only those that differ.
 pub(super) async fn roll_up(samples: &Samples<'_>, end: Micros) -> Result<()> {
-    if samples.cluster.catalog().record(SSTABLE_V5).is_none() {
-        return Ok(());
-    }
     for rollup in RollupTable::all(samples.cluster, samples.table)? {
         let start = rollup.resolution.window().ceil(samples.table.expired_before()).max(rollup.kept_from());
         let (mut pass, mut end) = (Pass { source: samples.table, rollup: &rollup, rows: Rows::new(), bytes: 0 }, end);

@@ -12,7 +12,6 @@ use common::time::{DAY_MICROS, Micros};
 use common::{Error, ErrorKind, Result};
 use futures::TryStreamExt;
 use futures::future::try_join_all;
-use protocol::catalog::SSTABLE_V5;
 use protocol::rpc::master::ExpiryStep;
 use series_model::key::{rollup_key, row_key};
 use series_model::{InclusiveTimeRange, SampleBatch, Select, SelectOutput, Series};
@@ -37,8 +36,8 @@ pub async fn write(cluster: &Arc<Cluster>, table: &Table, batch: &SampleBatch, w
     let time = |position: &u32| Micros(batch.times()[*position as usize]);
     let (history, too_old): (Vec<u32>, Vec<u32>) = written.refused[at].samples.iter().copied().partition(|sample| time(sample) >= oldest);
     let Some(newest) = history.iter().map(time).max() else { return Ok(()) };
-    if let Some(obstacle) = obstacle(cluster, table) {
-        written.refused[at].message += &format!("; {obstacle}");
+    if table.spec.subject.as_ref().is_some_and(|subject| subject.opt_out.is_some()) {
+        written.refused[at].message += "; the roll-ups of a table with `opt_out` take no history";
         return Ok(());
     }
     let table = until_expired(cluster, table, newest, batch, &history).await?;
@@ -53,15 +52,6 @@ pub async fn write(cluster: &Arc<Cluster>, table: &Table, batch: &SampleBatch, w
         }
     }
     Ok(())
-}
-
-/// Why a table's roll-ups take no history.
-fn obstacle(cluster: &Cluster, table: &Table) -> Option<&'static str> {
-    if table.spec.subject.as_ref().is_some_and(|subject| subject.opt_out.is_some()) {
-        return Some("the roll-ups of a table with `opt_out` take no history");
-    }
-    let is_upgrading = cluster.catalog().record(SSTABLE_V5).is_none();
-    is_upgrading.then_some("to load history, upgrade all servers, then change or drop any table to end the rollback period")
 }
 
 /// Returns the table once `newest` has expired. Until then, a recomputation could undo the merge.

@@ -47,7 +47,7 @@ pub(crate) async fn plan(sql: &Arc<Sql>, catalog: &Catalog, specs: &[TableSpec])
     Ok(puts)
 }
 
-/// Compares only what follows from the metrics table, so that gateways of two releases do not undo each other's definitions.
+/// Compares only what follows from the metrics table, so that gateways whose compilers differ do not undo each other's definitions.
 fn is_deployed(catalog: &Catalog, wanted: &Artifact) -> Result<bool> {
     let Some(definition) = catalog.definition(&wanted.name) else { return Ok(false) };
     let taken = || Error::already_exists(format!("{} needs the name '{}': rename that definition", wanted.file, wanted.name));

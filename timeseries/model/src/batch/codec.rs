@@ -7,7 +7,7 @@ use crate::error::{Error, Result};
 use crate::strings::Strings;
 
 const FLOATS_VERSION: u8 = 1;
-/// Only a batch with composite values has this version, which release 0.2.0 cannot read.
+/// Only a batch with composite values has this version.
 const COMPOSITES_VERSION: u8 = 2;
 /// Two indexes and a time as the longest varints, and a value.
 const MAX_SAMPLE_BYTES: usize = 5 + 5 + 10 + 8;

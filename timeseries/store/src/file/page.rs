@@ -5,7 +5,7 @@ use series_model::{Error, Result};
 
 /// The first byte of a page.
 pub(super) const VERSION: u8 = 1;
-/// The first byte of a block with composite values, which release 0.2.0 cannot read.
+/// The first byte of a block with composite values.
 pub(super) const COMPOSITES_VERSION: u8 = 2;
 /// The first byte of a block with roll-ups.
 pub(super) const ROLLUPS_VERSION: u8 = 3;

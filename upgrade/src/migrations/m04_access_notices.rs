@@ -1,34 +1,46 @@
-//! The upgrade report: the roles whose access is narrower than in release 0.3.0, and the tables that may be unrecorded SQL copies.
-//!
-//! Plans show it until the policy changes for the first time after the upgrade.
+//! Stores the notices about an access policy of release 0.3.0 or earlier: the roles whose access has become narrower, and the tables
+//! that may be unrecorded SQL copies. Plans show them until the policy changes.
 
-use access_policy::{Object, POLICY_RECORD, Privileges, Right, Safeguards, StoredPolicy, implies};
+use super::{Context, Migration};
+use access_policy::{NOTICES_RECORD, Object, POLICY_RECORD, Privileges, Right, Safeguards, StoredPolicy, implies};
 use common::ids::TableId;
 use common::schema::{Table, TableKind};
-use protocol::catalog::Catalog;
-use protocol::catalog::erasure::LINEAGE_ENABLED;
+use common::{Error, Result};
+use protocol::catalog::{Catalog, RecordWrite};
 use protocol::environment::{self, PRODUCTION};
-use query::authorization::Survey;
+use protocol::rpc::master::Command;
+use query::authorization::{Survey, stored_policy};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub(super) const MIGRATION: Migration = Migration { name: "access notices", is_needed, run: |context| Box::pin(run(context)) };
+
+/// The record with which a cluster has begun to record lineage.
+const LINEAGE_RECORD: &str = "features/lineage";
 /// The lines of each part. One more line counts the rest.
 const MAX_LINES: usize = 50;
 
-/// The warnings for an admin's plan.
-pub(super) fn report(catalog: &Catalog, stored: &StoredPolicy) -> Vec<String> {
-    let upgraded = catalog.record(LINEAGE_ENABLED).map(|record| record.version);
-    if catalog.record(POLICY_RECORD).is_none_or(|policy| upgraded.is_some_and(|upgraded| upgraded < policy.version)) {
-        return Vec::new();
-    }
-    let stored = Arc::new(stored.clone());
+fn is_needed(catalog: &Catalog) -> bool {
+    let version = |key| catalog.record(key).map(|record| record.version);
+    version(NOTICES_RECORD).is_none()
+        && version(POLICY_RECORD).zip(version(LINEAGE_RECORD)).is_some_and(|(policy, lineage)| policy <= lineage)
+}
+
+async fn run(Context { cluster, .. }: &Context) -> Result<()> {
+    let catalog = cluster.catalog();
+    let notices = tokio::task::spawn_blocking(move || notices(&catalog)).await;
+    let notices = notices.map_err(|e| Error::internal(format!("the access policy cannot be surveyed: {e}")))??;
+    cluster.submit(Command::write_records(vec![RecordWrite::put(NOTICES_RECORD, &notices)?.if_version(0)])).await.map(drop)
+}
+
+fn notices(catalog: &Catalog) -> Result<Vec<String>> {
+    let Some(stored) = stored_policy(catalog)?.map(Arc::new) else { return Ok(Vec::new()) };
     let survey: BTreeMap<TableId, Safeguards> = Survey::new(catalog, query::session_without_tables).under(&stored);
     let tables = catalog.tables.by_name().filter(|table| environment::of(&table.name).is_empty() && table.kind != TableKind::System);
     let tables: Vec<(&Table, &Safeguards)> = tables.filter_map(|table| Some((&**table, survey.get(&table.id)?))).collect();
-    let untraced =
-        tables.iter().filter(|(table, _)| table.kind == TableKind::Raw && (upgraded.is_none() || table.former_inputs.is_incomplete));
+    let untraced = tables.iter().filter(|(table, _)| table.kind == TableKind::Raw && table.former_inputs.is_incomplete);
     let copies = untraced.filter_map(|(table, own)| possible_copy(table, own, &tables)).collect();
-    [narrowed_roles(&stored, &tables), copies].into_iter().flat_map(capped).map(|line| format!("upgrade: {line}")).collect()
+    Ok([narrowed_roles(&stored, &tables), copies].into_iter().flat_map(capped).map(|line| format!("upgrade: {line}")).collect())
 }
 
 fn capped(mut lines: Vec<String>) -> Vec<String> {
@@ -85,4 +97,43 @@ fn possible_copy(table: &Table, own: &Safeguards, tables: &[(&Table, &Safeguards
         "the origin of {} is unknown, and it has columns of {} without their protection: protect it if it is a copy",
         table.name, origin.name
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::time::Micros;
+    use protocol::catalog::{Record, RecordValue};
+    use serde_json::json;
+
+    fn put(catalog: &mut Catalog, key: &str, value: &impl serde::Serialize, version: u64) {
+        let value = RecordValue(serde_json::to_string(value).unwrap());
+        catalog.records.insert(key.into(), Record { key: key.into(), value, version, written_at: Micros(0) }.into());
+    }
+
+    #[test]
+    fn a_policy_from_before_lineage_gets_its_notices_once() {
+        let mut catalog = Catalog::default();
+        for (id, name, tags) in [(1, "a.orders", json!(["personal"])), (2, "a.mails", json!([]))] {
+            let spec = json!({"name": name, "key": ["id int64"], "columns": ["email string"], "notes": {"email": {"tags": tags}}});
+            let mut table = Table::create(TableId(id), TableKind::Raw, serde_json::from_value(spec).unwrap()).unwrap();
+            table.former_inputs.is_incomplete = true;
+            catalog.tables.insert(table.into());
+        }
+        let roles = json!({"reader": {"grants": [{"on": "*", "rights": ["read"]}]}, "unmasker": {"masks": {"personal": "clear"}}});
+        let policy = serde_json::from_value(json!({"roles": roles, "row_policies": {}})).unwrap();
+        let stored = StoredPolicy { policy, ..query::authorization::empty_policy() };
+        put(&mut catalog, LINEAGE_RECORD, &true, 2);
+        put(&mut catalog, POLICY_RECORD, &stored, 3);
+        assert!(!is_needed(&catalog));
+
+        put(&mut catalog, POLICY_RECORD, &stored, 1);
+        assert!(is_needed(&catalog));
+        let lines = notices(&catalog).unwrap();
+        assert_eq!(lines.len(), 2, "{lines:?}");
+        assert!(lines[0].contains("role unmasker no longer widens what role reader reads of a.orders"), "{lines:?}");
+        assert!(lines[1].contains("the origin of a.mails is unknown"), "{lines:?}");
+        put(&mut catalog, NOTICES_RECORD, &lines, 4);
+        assert!(!is_needed(&catalog));
+    }
 }
