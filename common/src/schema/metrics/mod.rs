@@ -148,13 +148,6 @@ impl MetricsSpec {
         self.retention.iter().flat_map(RetentionSpec::rollups).filter_map(parsed).collect()
     }
 
-    /// Whether it has a setting that release 0.2.0 cannot decode.
-    #[must_use]
-    pub fn has_newer_settings(&self) -> bool {
-        let has_resolutions = self.retention.as_ref().is_some_and(|retention| !retention.others.is_empty());
-        has_resolutions || self.promql_version.is_some() || self.deduplicate.is_some() || self.otlp.is_some()
-    }
-
     /// How long raw samples are kept at least; `None` is forever.
     #[must_use]
     pub fn raw_retention(&self) -> Option<Duration> {
