@@ -16,9 +16,6 @@ use std::fmt::Write;
 use std::time::Duration;
 use unicode_width::UnicodeWidthStr;
 
-/// The text of a value in a row. `None` leaves the value to Arrow's formatter.
-type CellText = fn(&arrow::array::ArrayRef, usize) -> Option<String>;
-
 /// Text in rows and columns.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Grid {
@@ -42,19 +39,10 @@ impl Grid {
 
     /// From the Arrow IPC stream of a query's answer.
     pub fn from_ipc(body: &[u8]) -> Result<Self> {
-        Self::read_ipc(body, interval_text)
-    }
-
-    /// As [`Self::from_ipc`], with intervals as SQL version 1 writes them.
-    pub fn from_v1_ipc(body: &[u8]) -> Result<Self> {
-        Self::read_ipc(body, |_, _| None)
-    }
-
-    fn read_ipc(body: &[u8], special: CellText) -> Result<Self> {
         let reader = StreamReader::try_new(body, None).context("the response is not an Arrow stream")?;
         let mut grid = Self { columns: headings(&reader.schema()), rows: Vec::new() };
         for batch in reader {
-            grid.add(&batch.context("the response was interrupted")?, special)?;
+            grid.add(&batch.context("the response was interrupted")?)?;
         }
         Ok(grid)
     }
@@ -88,13 +76,13 @@ impl Grid {
         Ok(grid)
     }
 
-    fn add(&mut self, batch: &RecordBatch, special: CellText) -> Result<()> {
+    fn add(&mut self, batch: &RecordBatch) -> Result<()> {
         let options = FormatOptions::default().with_null("null");
         let columns: Vec<_> = batch.columns().iter().map(|c| ArrayFormatter::try_new(c, &options)).collect::<Result<_, _>>()?;
         for i in 0..batch.num_rows() {
             let cell = |(array, text): (&arrow::array::ArrayRef, &ArrayFormatter<'_>)| {
                 let is_null = array.is_null(i) || array.data_type().is_null();
-                (!is_null).then(|| special(array, i).unwrap_or_else(|| text.value(i).to_string()))
+                (!is_null).then(|| interval_text(array, i).unwrap_or_else(|| text.value(i).to_string()))
             };
             self.rows.push(batch.columns().iter().zip(&columns).map(cell).collect());
         }

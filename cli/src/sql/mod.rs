@@ -40,9 +40,8 @@ pub struct SqlArgs {
     /// With --format csv: put `'` before text that a spreadsheet would run as a formula.
     #[arg(long)]
     escape_formulas: bool,
-    /// The SQL semantics: 2 for PostgreSQL's, or 1 for the results and result types of release 0.1.0. The default is as 2, except
-    /// that a decimal which release 0.1.0 printed as a JSON string stays a string.
-    #[arg(long, value_name = "VERSION", value_parser = clap::value_parser!(u8).range(1..=2))]
+    /// Can only be 2, which is the default.
+    #[arg(long, value_name = "VERSION")]
     sql_version: Option<u8>,
     /// Allow DML and DDL, and scripts of several statements. A script stops at its first error. The interactive shell always allows them.
     #[arg(short, long)]
@@ -56,16 +55,10 @@ pub struct SqlArgs {
 
 /// Runs the command.
 pub async fn run(args: SqlArgs) -> Result<ExitCode> {
+    sql_dialect::check_version(args.sql_version).map_err(|e| e.context("--sql-version"))?;
     let format = args.format.or_else(|| Format::of_file(args.output.as_deref()?)).unwrap_or(Format::Table);
     ensure!(!args.escape_formulas || format == Format::Csv, "--escape-formulas applies to CSV only: add --format csv");
-    let output = Output {
-        format,
-        escape_formulas: args.escape_formulas,
-        sql_version: args.sql_version,
-        allows_writes: args.write,
-        timing: true,
-        expanded: false,
-    };
+    let output = Output { format, escape_formulas: args.escape_formulas, allows_writes: args.write, timing: true, expanded: false };
     let (query, client) = (args.text()?.map(|text| text.trim_start_matches('\u{feff}').to_owned()), Client::new(&args.url.url)?);
     let client = client.with_max_staleness(args.max_staleness)?;
     match (query, &args.output) {

@@ -46,7 +46,6 @@ impl Format {
 pub struct Output {
     pub format: Format,
     pub escape_formulas: bool,
-    pub sql_version: Option<u8>,
     pub allows_writes: bool,
     /// Whether a table's footer has the elapsed time.
     pub timing: bool,
@@ -84,20 +83,14 @@ impl Output {
     }
 
     async fn send(self, client: &Client, query: &str) -> Result<RowStream> {
-        let (accept, default_version) = match self.format {
-            Format::Table => (ARROW, None),
-            // No earlier release wrote Parquet, so there are no older result types to keep.
-            Format::Parquet => (ARROW, Some(2)),
-            Format::Csv if self.escape_formulas => ("text/csv; formulas=escape", None),
-            Format::Csv => ("text/csv", None),
-            Format::Json => ("application/json", None),
-            Format::Ndjson => (NDJSON, None),
+        let accept = match self.format {
+            Format::Table | Format::Parquet => ARROW,
+            Format::Csv if self.escape_formulas => "text/csv; formulas=escape",
+            Format::Csv => "text/csv",
+            Format::Json => "application/json",
+            Format::Ndjson => NDJSON,
         };
         let mut body = serde_json::json!({ "query": query });
-        // A gateway of release 0.1.0 rejects the field.
-        if let Some(version) = self.sql_version.or(default_version) {
-            body["sql_version"] = version.into();
-        }
         if self.allows_writes && is_write(query) {
             body["write"] = true.into();
         }
@@ -139,7 +132,7 @@ impl Output {
 
     fn table(self, ipc: &[u8], command: Option<String>, began: Instant) -> Result<String> {
         let elapsed = if self.timing { format!(", {}", time(began.elapsed())) } else { String::new() };
-        let grid = if self.sql_version == Some(1) { Grid::from_v1_ipc(ipc)? } else { Grid::from_ipc(ipc)? };
+        let grid = Grid::from_ipc(ipc)?;
         let text = if self.expanded { grid.render_expanded() } else { grid.render("", usize::MAX) };
         Ok(match command {
             Some(command) if grid.rows.is_empty() => format!("{command}\n"),

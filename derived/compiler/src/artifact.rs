@@ -6,6 +6,7 @@
 //! - [`ancestry`]: lineage across artifacts.
 //! - [`retained_history`]: windows kept from a previous definition.
 //! - [`data_tests`]: the tables that tests read, and the results of tests on stored rows.
+//! - `comparison`: the parts by which two artifacts are compared.
 //! - `dev_state`: the state of an artifact in a development environment.
 //! - `key_prefix`: whether a run may recompute only some values of the first key part.
 //! - `durations`: lengths of time and retentions as text.
@@ -13,9 +14,10 @@
 //! - `strategy`: how rows get into the table.
 //! - `timing`: when runs start.
 //! - `format`: the versions of the document.
-//! - `revision`: artifacts of earlier releases, and their defects.
+//! - `semantics`: whether an artifact has the present SQL semantics, and may run.
 
 pub mod ancestry;
+mod comparison;
 pub mod data_tests;
 mod dev_state;
 pub(crate) mod durations;
@@ -24,16 +26,16 @@ mod format;
 mod key_prefix;
 mod refresh;
 pub mod retained_history;
-mod revision;
+mod semantics;
 mod strategy;
 mod timing;
 
 pub use crate::definition::{Distribution, Expired, RefreshMode};
 pub use dev_state::DevState;
 pub use format::FORMAT;
-pub(crate) use format::{first_sql_version, format_of};
 pub use refresh::{DeltaSupport, RefreshStatus};
-pub use revision::{Defect, REVISION, Review, is_outdated};
+pub use semantics::REVISION;
+pub(crate) use semantics::{is_current, notice, unnamed_version};
 pub use strategy::Strategy;
 pub(crate) use strategy::has_history;
 pub use timing::Timing;
@@ -50,7 +52,6 @@ use common::version::RangeSet;
 use common::{Error, Result};
 use retained_history::RetainedHistory;
 use serde::{Deserialize, Serialize};
-use sql_dialect::SqlVersion;
 use std::time::Duration;
 
 /// A compiled definition.
@@ -59,7 +60,7 @@ pub struct Artifact {
     /// The version of the document, at most [`FORMAT`].
     pub format: u32,
     /// The [`REVISION`] of its compiler.
-    #[serde(default, skip_serializing_if = "revision::is_first")]
+    #[serde(default)]
     pub revision: u32,
     /// `dataset.name`.
     pub name: String,
@@ -74,9 +75,12 @@ pub struct Artifact {
     pub source: String,
     /// Its SQL after templates, in one form whatever the layout; window ends are `$window_start` and `$window_end`.
     pub sql: String,
-    /// The semantics of its SQL and of its data tests.
-    #[serde(default = "first_sql_version", skip_serializing_if = "SqlVersion::is_v1")]
-    pub sql_version: SqlVersion,
+    /// [`sql_dialect::SQL_VERSION`], unless it [is outdated](Self::is_outdated).
+    #[serde(default = "unnamed_version")]
+    pub sql_version: u8,
+    /// Why the result of an outdated artifact can differ under the present semantics. Its migration sets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub difference: Option<String>,
     /// The table it makes.
     #[serde(flatten, with = "common::schema::types_beside")]
     pub spec: TableSpec,
@@ -124,10 +128,10 @@ pub struct Artifact {
     pub conditions: Vec<ColumnRef>,
     /// Of everything that decides its rows: the resolved plan, strategy, window and key.
     pub fingerprint: String,
-    /// The fingerprint of its own plan, if `fingerprint` is kept from an equivalent definition, or marks a repair.
+    /// The fingerprint of its own plan, if `fingerprint` is kept from an equivalent definition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compiled_fingerprint: Option<String>,
-    /// The hash of the structure of its plan, and of its settings. A definition from a release up to 0.3.0 has none until it changes.
+    /// The hash of the structure of its plan, and of its settings. It omits the details that only another SQL text can change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub structure: Option<String>,
     /// What its author should know.
@@ -331,8 +335,7 @@ impl Artifact {
     pub fn placed(mut self, name: &str, found: impl Fn(&str) -> String) -> Result<Self> {
         let other = |input: &str| Some(found(input)).filter(|found| found != input && self.inputs.iter().any(|i| i.name == input));
         if self.inputs.iter().any(|i| other(&i.name).is_some()) {
-            let sql = sql_dialect::parse::rename_tables(&self.sql, self.sql_version, other)?;
-            self.sql = sql;
+            self.sql = sql_dialect::parse::rename_tables(&self.sql, other)?;
         }
         for input in &mut self.inputs {
             input.name = found(&input.name);

@@ -9,8 +9,7 @@
 //! - `view`: rules for views. `lifetime_totals`: the rewrite of `expired: keep`.
 //! - `expectations`, `references`: data tests that need a query. `embedded_tests`: when they are part of the SQL.
 //! - `privacy`: propagation of privacy tags.
-//! - `fingerprint`, `additive`: detect whether a change alters the table's rows.
-//! - `review`: analyzes an artifact of an earlier release again, and finds its defects.
+//! - `fingerprint`, `structure`, `additive`: detect whether a change alters the table's rows.
 
 mod additive;
 mod append;
@@ -28,7 +27,6 @@ mod output;
 mod privacy;
 mod pruning;
 mod references;
-mod review;
 mod self_reference;
 mod session;
 mod structure;
@@ -43,15 +41,13 @@ pub use session::NewSession;
 pub(crate) use additive::keeps_rows;
 pub(crate) use embedded_tests::{has_same_embedded_tests, tests_unpublished_column};
 pub(crate) use expectations::{check_text, with_expectation_columns};
-pub(crate) use fingerprint::of_repair as repair_fingerprint;
 pub(crate) use privacy::{Tags, declared};
 pub(crate) use references::{check_targets, with_reference_columns};
-pub(crate) use review::review;
 pub(crate) use session::{ParsedSql, Planner};
 
 use crate::analysis::bounds::{BoundsRequest, Reach, reaches};
 use crate::analysis::lineage::{self, ColumnRef, Lineage};
-use crate::artifact::{Artifact, DeltaSupport, OutputWindow, REVISION, RefreshMode, Strategy, Timing, format_of};
+use crate::artifact::{Artifact, DeltaSupport, FORMAT, OutputWindow, REVISION, RefreshMode, Strategy, Timing};
 use crate::definition::Expired;
 use crate::definition::problem::{KeyError, Problem};
 use crate::definition::{Definition, Late, Meaning, StrategySpec};
@@ -168,9 +164,7 @@ impl Draft {
         let reads: Vec<&InputTable> = self.parsed.reads.iter().filter_map(|name| known.get(name).map(Arc::as_ref)).collect();
         let in_sql = |e: common::Error| ("sql", e.message);
         let plans = planner.plan(&self.parsed).map_err(in_sql)?;
-        if !self.parsed.version.is_v1()
-            && let Some(sql) = sql_dialect::resolve::with_exact_integers(&self.parsed.sql, &plans.planned, definition.sql_types)
-        {
+        if let Some(sql) = sql_dialect::resolve::with_exact_integers(&self.parsed.sql, &plans.planned, definition.sql_types) {
             let parsed = planner.read(&sql, definition.window.is_some()).map_err(in_sql)?;
             return Self { parsed, ..self.clone() }.resolve(planner, known);
         }
@@ -236,7 +230,7 @@ impl Draft {
         let tests = output::tests(definition, &columns, self.embeds_tests)?;
         let uses_run_time = self.parsed.uses_run_time && !definition.is_view();
         let mut artifact = Artifact {
-            format: format_of(self.parsed.version, &strategy, &tests, uses_run_time && timing.schedule.is_none()),
+            format: FORMAT,
             revision: REVISION,
             name: definition.name.clone(),
             renamed_from: definition.renamed_from.clone(),
@@ -244,7 +238,8 @@ impl Draft {
             yaml: self.yaml.clone(),
             source: self.source.clone(),
             sql: self.parsed.sql.clone(),
-            sql_version: self.parsed.version,
+            sql_version: sql_dialect::SQL_VERSION,
+            difference: None,
             spec,
             columns: output::outputs(&columns, lineage.columns, column_tags),
             inputs,

@@ -188,10 +188,9 @@ pub struct Definition {
     pub exports: Vec<Export>,
     /// The `SELECT` query, or the name of a `.sql` file in the same folder.
     pub sql: String,
-    /// The semantics of the SQL: `2` for PostgreSQL's, or `1` for those of release 0.1.0. Default: the `sql_version` of `stele.yaml`, or
-    /// else the deployed version while the SQL is unchanged, or else `2`.
-    #[schemars(with = "Option<u8>", range(min = 1, max = 2))]
-    pub sql_version: Option<sql_dialect::SqlVersion>,
+    /// Can only be `2`, which is the default.
+    #[schemars(range(min = 2, max = 2))]
+    pub sql_version: Option<u8>,
 }
 
 impl Definition {

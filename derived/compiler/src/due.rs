@@ -70,8 +70,6 @@ pub struct Facts<'a> {
     pub idle: &'a BTreeMap<TableId, Micros>,
     /// What each table reads. One without an entry reads the newest versions.
     pub cuts: &'a BTreeMap<TableId, AtCut>,
-    /// The masters make no cuts yet. Under a stream, published windows would then wait for ever, so they run mixed.
-    pub lacks_cuts: bool,
     /// Windows of one run at most; at least 1.
     pub max_windows: usize,
 }

@@ -8,7 +8,7 @@
 //! | `macros/*.jinja` | macros for SQL |
 //! | `tests/*.yaml` | one unit test each |
 //! | `access/*.yaml` | roles, masks and row policies |
-//! | `stele.yaml` | `name:`, `variables:` for SQL, `environments:` that override them, `defaults:` by folder, `sql_version:`, and `lint:` settings |
+//! | `stele.yaml` | `name:`, `variables:` for SQL, `environments:` that override them, `defaults:` by folder, and `lint:` settings |
 //!
 //! A broken file fails its own table and blocks that table's dependents. All other tables still compile.
 //!
@@ -19,7 +19,7 @@
 //! - `views`: inlines views into their readers.
 //! - `foreign`: adds the deployed inputs of another origin.
 //! - `opt_out`, `subject`: exclude opted-out subjects, and infer the subject column of a derived table.
-//! - `sql_versions`: selects the SQL version of each definition.
+//! - `deployed`: lets a definition with the same rows keep its deployed fingerprint. `recompile`: compiles a deployed one again.
 //! - `access_files`: reads the access policy. `column_tracer` follows row policies into derived tables.
 //! - `nodes`: the compiled project.
 //! - [`select`]: `--select` expressions.
@@ -29,6 +29,7 @@
 mod access_files;
 mod column_tracer;
 mod compiler;
+mod deployed;
 mod deviations;
 mod draft;
 mod files;
@@ -37,18 +38,19 @@ mod graph;
 pub mod lint;
 mod nodes;
 mod opt_out;
+mod recompile;
 pub mod select;
-mod sql_versions;
 mod subject;
 mod views;
 
 pub use access_files::FindTable;
 pub use column_tracer::ColumnTracer;
 pub use compiler::Compiler;
+pub use deployed::Deployed;
 pub use deviations::deviations;
 pub use files::{FOLDERS, Project, SETTINGS, unknown_file};
 pub use nodes::{Compiled, Node, NodeState, Outline};
-pub use sql_versions::Deployed;
+pub use recompile::recompile;
 
 #[cfg(test)]
 mod soundness;

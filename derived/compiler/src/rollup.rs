@@ -37,7 +37,6 @@ fn definition(spec: &TableSpec, resolution: Resolution, keep: u64) -> (String, S
     let yaml = format!(
         "name: {name}
 description: {title} roll-ups of {source}, {ROLLUP_MARK}
-sql_version: 2
 window: {{every: {window}}}
 time_column: time
 keep: {keep}s

@@ -15,8 +15,6 @@ use datafusion::prelude::{SessionConfig, SessionContext};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use proptest::test_runner::Config as ProptestConfig;
 use protocol::catalog::{Catalog, Definition};
-use sql_dialect::SqlVersion;
-use sql_dialect::parse::SessionFactory;
 use std::sync::Arc;
 
 /// A raw table with a time.
@@ -33,19 +31,14 @@ pub fn cases(short: u32, long: u32) -> ProptestConfig {
 
 /// A session as the gateway makes them; of its functions the types alone.
 pub fn session() -> common::Result<SessionContext> {
-    versioned_session(SqlVersion::V2)
-}
-
-/// As [`session`], of any SQL version.
-pub fn versioned_session(version: SqlVersion) -> common::Result<SessionContext> {
-    let mut config = SessionConfig::new().with_extension(Arc::new(SessionFactory(versioned_session)));
+    let mut config = SessionConfig::new();
     config.options_mut().sql_parser.dialect = Dialect::PostgreSQL;
     config.options_mut().sql_parser.map_string_types_to_utf8view = false;
     let mut state = sql_dialect::parse::with_rules(SessionStateBuilder::new().with_config(config).with_default_features());
     let list = DataType::List(Arc::new(Field::new_list_field(DataType::Utf8, true)));
     state.scalar_functions().get_or_insert_default().push(Arc::new(stand_in("json_array_elements_text", 1, list)));
     state.expr_planners().get_or_insert_default().push(Arc::new(Arrows));
-    Ok(SessionContext::new_with_state(sql_dialect::install(state, version).build()))
+    Ok(SessionContext::new_with_state(sql_dialect::install(state).build()))
 }
 
 fn stand_in(name: &str, arguments: usize, returns: DataType) -> ScalarUDF {

@@ -14,9 +14,7 @@ const MAX_FIRST_ROWS: i64 = 1000;
 /// The kinds of state that a plan uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layout {
-    /// Those of release 0.3.0: counts, sums, extremes and top-k rows. Its tables go on with deltas until their next rebuild.
-    Basic,
-    /// Also first values, variances and sums of intervals. It suits tables with windows, whose state must be by group.
+    /// Aggregates and top-k rows. It suits tables with windows, whose state must be by group.
     Groups,
     /// Also the edges of partitions, rows by computed keys, and the groups of a stream below its join.
     Full,
@@ -24,7 +22,7 @@ pub enum Layout {
 
 pub(crate) fn choose(tree: &mut Tree, layout: Layout) {
     for node in &mut tree.nodes {
-        node.is_stateful = state::handles(node, layout == Layout::Basic);
+        node.is_stateful = state::handles(node);
     }
     for id in (0..tree.nodes.len()).filter(|_| layout == Layout::Full) {
         for (input, mut keys) in lookups(tree, id) {

@@ -28,7 +28,7 @@ pub struct DerivedDetails {
     state: String,
     /// Whether it is a view, which stores no rows.
     view: bool,
-    /// The SQL version of its definition: 1 or 2.
+    /// The SQL version of its definition. It is 2, unless the table waits for an apply.
     sql_version: u64,
     /// The status that a runner last reported. Null if none has.
     status: Option<TableStatus>,

@@ -1,7 +1,7 @@
 //! Arrow values as JSON and CSV.
 //!
-//! Times are RFC 3339, bytes base64, JSON columns and undeclared attributes the JSON that they are. [`ResultForms`] decides how
-//! decimals, intervals and type names are written.
+//! Times are RFC 3339, bytes base64, JSON columns and undeclared attributes the JSON that they are. Decimals are numbers with all their
+//! digits, and intervals are ISO 8601.
 
 use super::extract::accept_parameter;
 use axum::http::HeaderMap;
@@ -10,7 +10,7 @@ use chrono::{DateTime, SecondsFormat};
 use cluster_client::rows::qualifiers;
 use cluster_client::rows::values::{BASE64, day, is_json, write_document, write_float, write_string};
 use common::time::{DAY_MICROS, Micros};
-use common::value::{Value, is_uuid, write_integer, write_timestamp};
+use common::value::{Value, decimal, is_uuid, write_integer, write_timestamp};
 use common::{Error, Result, schema};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use datafusion::arrow::compute::cast;
@@ -18,14 +18,12 @@ use datafusion::arrow::datatypes::{DataType, Date32Type, Field, Float32Type, Flo
 use datafusion::arrow::datatypes::{Decimal32Type, Decimal64Type, Decimal128Type, Decimal256Type, DurationMicrosecondType};
 use datafusion::arrow::datatypes::{Int64Type, IntervalMonthDayNanoType, IntervalUnit, TimestampNanosecondType, TimestampSecondType};
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
-use query::{ResultForms, ValueForm};
 use std::sync::Arc;
 
 /// What a column is to clients: a type of table schemas, where there is one.
-pub fn type_name(field: &Field, forms: &ResultForms) -> String {
+pub fn type_name(field: &Field) -> String {
     match field.data_type() {
         _ if schema::is_json(field) => "json".into(),
-        ty if *forms == ResultForms::V1 && has_arrow_name_in_v1(ty) => ty.to_string().to_lowercase(),
         DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View if is_uuid(field) => "uuid".into(),
         DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View => "string".into(),
         DataType::Decimal32(precision, scale)
@@ -40,41 +38,30 @@ pub fn type_name(field: &Field, forms: &ResultForms) -> String {
         DataType::Date32 => "date".into(),
         DataType::Binary | DataType::LargeBinary | DataType::BinaryView | DataType::FixedSizeBinary(_) => "bytes".into(),
         DataType::List(inner) | DataType::LargeList(inner) | DataType::FixedSizeList(inner, _) => {
-            format!("list of {}", type_name(inner, forms))
+            format!("list of {}", type_name(inner))
         }
-        DataType::ListView(inner) | DataType::LargeListView(inner) => format!("list of {}", type_name(inner, forms)),
+        DataType::ListView(inner) | DataType::LargeListView(inner) => format!("list of {}", type_name(inner)),
         DataType::Struct(fields) => {
-            let members: Vec<_> = fields.iter().map(|field| format!("{}: {}", field.name(), type_name(field, forms))).collect();
+            let members: Vec<_> = fields.iter().map(|field| format!("{}: {}", field.name(), type_name(field))).collect();
             format!("struct<{}>", members.join(", "))
         }
-        DataType::Dictionary(_, values) => type_name(&field.clone().with_data_type(values.as_ref().clone()), forms),
+        DataType::Dictionary(_, values) => type_name(&field.clone().with_data_type(values.as_ref().clone())),
         DataType::Map(..) => "map".into(),
         other => other.to_string().to_lowercase(),
     }
 }
 
-fn has_arrow_name_in_v1(ty: &DataType) -> bool {
-    matches!(ty, DataType::Decimal32(..) | DataType::Decimal64(..) | DataType::Decimal128(..) | DataType::Decimal256(..))
-        || matches!(ty, DataType::Struct(_) | DataType::Dictionary(..))
-        || is_arrow_text_in_v1(ty)
-}
-
-/// Whether [`ResultForms::V1`] has the values of this type as Arrow displays them.
-fn is_arrow_text_in_v1(ty: &DataType) -> bool {
-    matches!(ty, DataType::Interval(_) | DataType::Duration(_) | DataType::ListView(_) | DataType::LargeListView(_))
-}
-
 /// Appends one row a line, as objects.
-pub fn ndjson(batch: &RecordBatch, forms: &ResultForms, out: &mut String) -> Result<()> {
+pub fn ndjson(batch: &RecordBatch, out: &mut String) -> Result<()> {
     let schema = batch.schema();
-    let columns = columns(batch, forms)?;
+    let columns = columns(batch)?;
     for row in 0..batch.num_rows() {
         out.push('{');
         for (i, column) in columns.iter().enumerate() {
             out.push_str(if i > 0 { "," } else { "" });
             write_string(schema.field(i).name(), out);
             out.push(':');
-            write_json(column, schema.field(i), forms.column(i), row, out)?;
+            write_json(column, schema.field(i), row, out)?;
         }
         out.push_str("}\n");
     }
@@ -82,14 +69,14 @@ pub fn ndjson(batch: &RecordBatch, forms: &ResultForms, out: &mut String) -> Res
 }
 
 /// Appends rows as arrays, each with a comma in front unless it is the `first`.
-pub fn json_rows(batch: &RecordBatch, forms: &ResultForms, mut first: bool, out: &mut String) -> Result<()> {
+pub fn json_rows(batch: &RecordBatch, mut first: bool, out: &mut String) -> Result<()> {
     let schema = batch.schema();
-    let columns = columns(batch, forms)?;
+    let columns = columns(batch)?;
     for row in 0..batch.num_rows() {
         out.push_str(if std::mem::take(&mut first) { "[" } else { ",[" });
         for (i, column) in columns.iter().enumerate() {
             out.push_str(if i > 0 { "," } else { "" });
-            write_json(column, schema.field(i), forms.column(i), row, out)?;
+            write_json(column, schema.field(i), row, out)?;
         }
         out.push(']');
     }
@@ -123,16 +110,16 @@ impl Csv {
     }
 
     /// Appends one row a line; null is nothing, an empty text `""`.
-    pub fn rows(self, batch: &RecordBatch, forms: &ResultForms, out: &mut String) -> Result<()> {
+    pub fn rows(self, batch: &RecordBatch, out: &mut String) -> Result<()> {
         let schema = batch.schema();
-        let columns = columns(batch, forms)?;
+        let columns = columns(batch)?;
         let mut json = String::new();
         for row in 0..batch.num_rows() {
             for (i, column) in columns.iter().enumerate() {
                 out.push_str(if i > 0 { "," } else { "" });
                 if !is_null(column, row) {
                     json.clear();
-                    write_json(column, schema.field(i), forms.column(i), row, &mut json)?;
+                    write_json(column, schema.field(i), row, &mut json)?;
                     self.value(&json, schema.field(i), out);
                 }
             }
@@ -169,13 +156,12 @@ fn is_formula(text: &str) -> bool {
 }
 
 /// The columns, in types that are written directly.
-fn columns(batch: &RecordBatch, forms: &ResultForms) -> Result<Vec<ArrayRef>> {
-    batch.columns().iter().enumerate().map(|(i, column)| plain(column, forms.column(i))).collect()
+fn columns(batch: &RecordBatch) -> Result<Vec<ArrayRef>> {
+    batch.columns().iter().map(plain).collect()
 }
 
-fn plain(array: &ArrayRef, form: ValueForm<'_>) -> Result<ArrayRef> {
+fn plain(array: &ArrayRef) -> Result<ArrayRef> {
     let to = match array.data_type() {
-        ty if form.is_v1() && is_arrow_text_in_v1(ty) => return Ok(array.clone()),
         DataType::Utf8View | DataType::LargeUtf8 => DataType::Utf8,
         DataType::BinaryView | DataType::LargeBinary | DataType::FixedSizeBinary(_) => DataType::Binary,
         DataType::Dictionary(_, value) => value.as_ref().clone(),
@@ -186,24 +172,23 @@ fn plain(array: &ArrayRef, form: ValueForm<'_>) -> Result<ArrayRef> {
         _ => return Ok(array.clone()),
     };
     let cast = cast(array, &to).map_err(|e| Error::internal(format!("a result column does not convert: {e}")))?;
-    if cast.data_type() == array.data_type() { Ok(cast) } else { plain(&cast, form) }
+    if cast.data_type() == array.data_type() { Ok(cast) } else { plain(&cast) }
 }
 
-fn write_json(array: &ArrayRef, field: &Field, form: ValueForm<'_>, row: usize, out: &mut String) -> Result<()> {
+fn write_json(array: &ArrayRef, field: &Field, row: usize, out: &mut String) -> Result<()> {
     if is_null(array, row) {
         out.push_str("null");
         return Ok(());
     }
     match array.data_type() {
-        ty if form.is_v1() && is_arrow_text_in_v1(ty) => write_string(&formatted(array, row)?, out),
         DataType::Utf8 => write_text(array.as_string::<i32>().value(row), schema::is_json(field), out),
         DataType::Int64 => write_integer(array.as_primitive::<Int64Type>().value(row), out),
         DataType::Float64 => write_float(array.as_primitive::<Float64Type>().value(row), out),
         DataType::Float32 => write_float(array.as_primitive::<Float32Type>().value(row).into(), out),
-        DataType::Decimal32(_, scale) => write_decimal(array.as_primitive::<Decimal32Type>().value(row), *scale, form, out),
-        DataType::Decimal64(_, scale) => write_decimal(array.as_primitive::<Decimal64Type>().value(row), *scale, form, out),
-        DataType::Decimal128(_, scale) => write_decimal(array.as_primitive::<Decimal128Type>().value(row), *scale, form, out),
-        DataType::Decimal256(_, scale) => write_decimal(array.as_primitive::<Decimal256Type>().value(row), *scale, form, out),
+        DataType::Decimal32(_, scale) => decimal::write(array.as_primitive::<Decimal32Type>().value(row), *scale, out),
+        DataType::Decimal64(_, scale) => decimal::write(array.as_primitive::<Decimal64Type>().value(row), *scale, out),
+        DataType::Decimal128(_, scale) => decimal::write(array.as_primitive::<Decimal128Type>().value(row), *scale, out),
+        DataType::Decimal256(_, scale) => decimal::write(array.as_primitive::<Decimal256Type>().value(row), *scale, out),
         DataType::Interval(IntervalUnit::MonthDayNano) => {
             let parts = array.as_primitive::<IntervalMonthDayNanoType>().value(row);
             Value::Interval { months: parts.months, days: parts.days, micros: parts.nanoseconds / 1_000 }.write_json(out);
@@ -219,11 +204,11 @@ fn write_json(array: &ArrayRef, field: &Field, form: ValueForm<'_>, row: usize, 
         }
         DataType::Timestamp(unit, _) => write_string(&time(array, *unit, row)?, out),
         DataType::Binary => write_string(&BASE64.encode(array.as_binary::<i32>().value(row)), out),
-        DataType::List(inner) => write_list(&array.as_list::<i32>().value(row), inner, form.child(0), out)?,
-        DataType::LargeList(inner) => write_list(&array.as_list::<i64>().value(row), inner, form.child(0), out)?,
-        DataType::FixedSizeList(inner, _) => write_list(&array.as_fixed_size_list().value(row), inner, form.child(0), out)?,
-        DataType::ListView(inner) => write_list(&array.as_list_view::<i32>().value(row), inner, form.child(0), out)?,
-        DataType::LargeListView(inner) => write_list(&array.as_list_view::<i64>().value(row), inner, form.child(0), out)?,
+        DataType::List(inner) => write_list(&array.as_list::<i32>().value(row), inner, out)?,
+        DataType::LargeList(inner) => write_list(&array.as_list::<i64>().value(row), inner, out)?,
+        DataType::FixedSizeList(inner, _) => write_list(&array.as_fixed_size_list().value(row), inner, out)?,
+        DataType::ListView(inner) => write_list(&array.as_list_view::<i32>().value(row), inner, out)?,
+        DataType::LargeListView(inner) => write_list(&array.as_list_view::<i64>().value(row), inner, out)?,
         DataType::Struct(fields) => {
             let columns = array.as_struct().columns();
             out.push('{');
@@ -231,11 +216,11 @@ fn write_json(array: &ArrayRef, field: &Field, form: ValueForm<'_>, row: usize, 
                 out.push_str(if i > 0 { "," } else { "" });
                 write_string(field.name(), out);
                 out.push(':');
-                write_json(&plain(column, form.child(i))?, field, form.child(i), row, out)?;
+                write_json(&plain(column)?, field, row, out)?;
             }
             out.push('}');
         }
-        DataType::Map(..) => write_map(array, form.child(0), row, out)?,
+        DataType::Map(..) => write_map(array, row, out)?,
         ty => {
             let text = formatted(array, row)?;
             // Numbers and booleans read the same in JSON.
@@ -243,13 +228,6 @@ fn write_json(array: &ArrayRef, field: &Field, form: ValueForm<'_>, row: usize, 
         }
     }
     Ok(())
-}
-
-fn write_decimal(units: impl std::fmt::Display, scale: i8, form: ValueForm<'_>, out: &mut String) {
-    let quote = if form.quotes_decimals() { "\"" } else { "" };
-    out.push_str(quote);
-    common::value::decimal::write(units, scale, out);
-    out.push_str(quote);
 }
 
 /// An array of the type of null has no marks of its own.
@@ -267,21 +245,21 @@ fn write_text(text: &str, json: bool, out: &mut String) {
     if json && is_json(text) { write_document(text, out) } else { write_string(text, out) }
 }
 
-fn write_list(values: &ArrayRef, field: &Arc<Field>, form: ValueForm<'_>, out: &mut String) -> Result<()> {
-    let values = plain(values, form)?;
+fn write_list(values: &ArrayRef, field: &Arc<Field>, out: &mut String) -> Result<()> {
+    let values = plain(values)?;
     out.push('[');
     for i in 0..values.len() {
         out.push_str(if i > 0 { "," } else { "" });
-        write_json(&values, field, form, i, out)?;
+        write_json(&values, field, i, out)?;
     }
     out.push(']');
     Ok(())
 }
 
 /// A map as an object. Values of a map of text are undeclared attributes: JSON.
-fn write_map(array: &ArrayRef, entry: ValueForm<'_>, row: usize, out: &mut String) -> Result<()> {
+fn write_map(array: &ArrayRef, row: usize, out: &mut String) -> Result<()> {
     let entries = array.as_map().value(row);
-    let (keys, values) = (plain(entries.column(0), entry.child(0))?, plain(entries.column(1), entry.child(1))?);
+    let (keys, values) = (plain(entries.column(0))?, plain(entries.column(1))?);
     out.push('{');
     for i in 0..entries.len() {
         out.push_str(if i > 0 { "," } else { "" });
@@ -294,7 +272,7 @@ fn write_map(array: &ArrayRef, entry: ValueForm<'_>, row: usize, out: &mut Strin
         match (keys.data_type(), values.data_type()) {
             _ if values.is_null(i) => out.push_str("null"),
             (DataType::Utf8, DataType::Utf8) => write_text(values.as_string::<i32>().value(i), true, out),
-            _ => write_json(&values, &Field::new("value", values.data_type().clone(), true), entry.child(1), i, out)?,
+            _ => write_json(&values, &Field::new("value", values.data_type().clone(), true), i, out)?,
         }
     }
     out.push('}');
@@ -332,7 +310,7 @@ mod tests {
             timestamp '2016-02-29T12:00:00.5' as t, x'00ff' as x, [1, null] as l, {'k': 'v'} as o, map {'a': 2} as m,
             map {'a': '{"x": 1.50}'} as j, cast(1.10 as decimal(5, 2)) as c, arrow_cast('v', 'Utf8View') as v"#;
         let mut out = String::new();
-        ndjson(&batches(sql).await[0], &ResultForms::V2, &mut out).unwrap();
+        ndjson(&batches(sql).await[0], &mut out).unwrap();
         assert_eq!(
             out,
             "{\"i\":1,\"f\":1.5,\"s\":\"a\\\"b\",\"b\":true,\"n\":null,\"d\":\"2016-02-29\",\"t\":\"2016-02-29T12:00:00.500Z\",\"x\":\"AP8=\",\"l\":[1,null],\"o\":{\"k\":\"v\"},\"m\":{\"a\":2},\"j\":{\"a\":{\"x\": 1.50}},\"c\":1.10,\"v\":\"v\"}\n"
@@ -355,42 +333,11 @@ mod tests {
         let sql = "select '12345678901234567890.10'::decimal(30, 2), interval '1 day 2 hours', arrow_cast(93600, 'Duration(Second)'),
             named_struct('a', '0.5'::decimal(2, 1)), [1]";
         let batch = &batches(sql).await[0];
-        let names: Vec<_> = batch.schema().fields().iter().map(|field| type_name(field, &ResultForms::V2)).collect();
+        let names: Vec<_> = batch.schema().fields().iter().map(|field| type_name(field)).collect();
         assert_eq!(names, ["decimal(30,2)", "interval", "interval", "struct<a: decimal(2,1)>", "list of int64"]);
         let mut out = String::new();
-        json_rows(batch, &ResultForms::V2, true, &mut out).unwrap();
+        json_rows(batch, true, &mut out).unwrap();
         assert_eq!(out, r#"[12345678901234567890.10,"P1DT2H","P1DT2H",{"a":0.5},[1]]"#);
-    }
-
-    #[tokio::test]
-    async fn version_1_has_the_released_forms_and_type_names() {
-        let sql = "select '1.10'::decimal(5, 2), interval '1 day 2 hours', arrow_cast(93600, 'Duration(Second)'),
-            named_struct('a', 1), ['0.5'::decimal(2, 1)]";
-        let batch = &batches(sql).await[0];
-        let names: Vec<_> = batch.schema().fields().iter().map(|field| type_name(field, &ResultForms::V1)).collect();
-        assert_eq!(
-            names,
-            ["decimal128(5, 2)", "interval(monthdaynano)", "duration(s)", "struct(\"a\": int64)", "list of decimal128(2, 1)"]
-        );
-        let mut out = String::new();
-        json_rows(batch, &ResultForms::V1, true, &mut out).unwrap();
-        assert_eq!(out, r#"["1.10","1 days 2 hours","PT93600S",{"a":1},["0.5"]]"#);
-    }
-
-    #[tokio::test]
-    async fn without_a_version_a_decimal_is_a_string_where_version_1_has_a_decimal() {
-        let select = |other: &str| {
-            format!("select d, {other} as n, named_struct('a', d, 'b', [{other}]) as s from (values ('-1.5'::decimal(2, 1))) v(d)")
-        };
-        let v1 = batches(&select("0.5")).await[0].schema();
-        let forms = ResultForms::Unversioned(v1.fields().iter().map(|field| field.data_type().clone()).collect());
-        let batch = &batches(&select("'0.5'::decimal(2, 1)")).await[0];
-        let mut out = String::new();
-        json_rows(batch, &forms, true, &mut out).unwrap();
-        assert_eq!(out, r#"["-1.5",0.5,{"a":"-1.5","b":[0.5]}]"#);
-        out.clear();
-        Csv { escape_formulas: true }.rows(batch, &forms, &mut out).unwrap();
-        assert!(out.starts_with("-1.5,0.5,"), "{out}");
     }
 
     #[tokio::test]
@@ -398,7 +345,7 @@ mod tests {
         let batch = &batches(r#"select 'a,"b"' as "x,y", '' as e, null as n, 1.5 as f, [1, 2] as l"#).await[0];
         let mut out = String::new();
         Csv::default().header(&batch.schema(), &mut out);
-        Csv::default().rows(batch, &ResultForms::V2, &mut out).unwrap();
+        Csv::default().rows(batch, &mut out).unwrap();
         assert_eq!(out, "\"x,y\",e,n,f,l\n\"a,\"\"b\"\"\",\"\",,1.5,\"[1,2]\"\n");
     }
 }

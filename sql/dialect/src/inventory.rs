@@ -1,10 +1,9 @@
-//! The inventory of functions: every function that a plan of either SQL version can call.
+//! The inventory of functions: every function that a plan can call.
 //!
-//! A name does not identify a function. The versions have different functions of one name, and rewrites add functions that no
+//! A name does not identify a function. DataFusion and this crate have different functions of one name, and rewrites add functions that no
 //! session registers. So a process that sends a plan names each function by its position in these lists, whose order is fixed.
 //! A rewrite that creates a new function must add it here. Otherwise the plans that call it are not distributed.
 
-use crate::version::SqlVersion;
 use crate::{frames, functions, numeric, relational, temporal};
 use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::logical_expr::{AggregateUDF, ScalarUDF, WindowUDF};
@@ -25,8 +24,8 @@ impl Inventory {
     /// Builds the lists, which takes about as long as building a session.
     #[must_use]
     pub fn collect() -> Self {
-        // The builder still has the functions that those of version 2 replace.
-        let mut session = crate::install(SessionStateBuilder::new().with_default_features(), SqlVersion::V2);
+        // The builder still has the functions that this crate's replace.
+        let mut session = crate::install(SessionStateBuilder::new().with_default_features());
         let mut scalar = session.scalar_functions().take().unwrap_or_default();
         let relational = vec![relational::single_row_function(), ScalarUDF::clone(&relational::UNMERGED)];
         let internal = [temporal::internal_functions(), numeric::internal_functions(), relational];

@@ -1,7 +1,7 @@
-//! PostgreSQL's SQL semantics on DataFusion. A session of [`SqlVersion::V2`] gives PostgreSQL's answer to a query, or an error.
+//! PostgreSQL's SQL semantics on DataFusion. A session gives PostgreSQL's answer to a query, or an error.
 //!
-//! - `version` names the semantics of a session, and `parts` collects what the other modules add to it.
-//! - [`parse`]: SQL text to a statement, for queries and definitions of every version.
+//! - `parts` collects what the other modules add to a session.
+//! - [`parse`]: SQL text to a statement, for queries and definitions.
 //! - [`ddl`]: parses `CREATE`, `ALTER` and the other DDL statements, and turns them into table specs.
 //! - [`resolve`]: resolves names and types by PostgreSQL's rules, and plans the statement.
 //! - `grammar`: the parser dialect, operator precedence, and syntax that the planner lacks.
@@ -23,7 +23,6 @@
 //! - `messages`: the reasons and plain messages of DataFusion's own errors.
 //! - [`traversal`], [`plan_traversal`]: visit syntax trees, and plans with their expressions.
 //! - `inventory`: lists every function, so that a plan can be sent to another process.
-//! - `written`: the differences from version 1 that show only in the statement as written.
 //! - `deviations`: finds the constructs whose values can still differ from PostgreSQL's, for the linter and for notices.
 
 pub mod client;
@@ -57,51 +56,57 @@ mod testing;
 pub mod time_zone;
 mod trace;
 pub mod traversal;
-mod version;
-mod written;
 mod zoned_literals;
 
 use datafusion::execution::session_state::SessionStateBuilder;
-use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Statement;
 pub use deviations::{ASSIGNED_ROW, DEVIATIONS, Deviation, deviations};
 pub use error::{into_datafusion, wrapped_error};
-pub use grammar::{WarehouseDialect, syntax_corrections, take_system_times};
+pub use grammar::{WarehouseDialect, take_system_times};
 pub use inventory::Inventory;
 pub use numeric::{
     ExactFloatSum, ExactMoments, exact_float_sum, exact_moments_state, exact_sum_state, exact_variance, fixed_type, functions_of_type,
     is_exact_sum, is_exact_variance, make_sums_exact,
 };
 use parts::Parts;
-pub use relational::{
-    ASOF_ROW, AsofIndex, HidePropertiesExec, dependency_join_type, exact_text, expand_grouping_sets, is_asof_join, is_copy_number,
-};
+pub use relational::{ASOF_ROW, AsofIndex, HidePropertiesExec, dependency_join_type, expand_grouping_sets, is_asof_join, is_copy_number};
 pub use rollup::merging_rollups;
 pub use session_values::{SessionValues, bind_session};
-use std::collections::BTreeSet;
 pub use temporal::TimeType;
-pub use version::SqlVersion;
-pub use written::written_corrections;
 pub use zoned_literals::with_offsets;
 
-/// Gives a session the semantics of `version`. Call it last, after the session has its configuration, functions and rules.
-#[must_use]
-pub fn install(session: SessionStateBuilder, version: SqlVersion) -> SessionStateBuilder {
-    parts(version).add_to(session, version)
+/// The only value of `sql_version`, in requests, projects and compiled definitions.
+pub const SQL_VERSION: u8 = 2;
+
+/// Checks the `sql_version` of a request or a project.
+///
+/// # Errors
+/// `InvalidArgument` for any other than [`SQL_VERSION`].
+pub fn check_version(version: Option<u8>) -> common::Result<()> {
+    match version {
+        None | Some(SQL_VERSION) => Ok(()),
+        Some(other) => Err(common::Error::invalid(format!(
+            "SQL version {other} is not supported: remove the setting, and check the results, which then have PostgreSQL's semantics"
+        ))),
+    }
 }
 
-fn parts(version: SqlVersion) -> Parts {
+/// Gives a session PostgreSQL's semantics. Call it last, after the session has its configuration, functions and rules.
+#[must_use]
+pub fn install(session: SessionStateBuilder) -> SessionStateBuilder {
+    parts().add_to(session)
+}
+
+fn parts() -> Parts {
     let mut parts = Parts::default();
-    if version == SqlVersion::V2 {
-        for install in [sets::install, relational::install, temporal::install, functions::install, numeric::install, rollup::install] {
-            install(&mut parts);
-        }
-        frames::install(&mut parts);
+    for install in [sets::install, relational::install, temporal::install, functions::install, numeric::install, rollup::install] {
+        install(&mut parts);
     }
+    frames::install(&mut parts);
     parts
 }
 
-/// Rewrites a resolved statement of [`SqlVersion::V2`] for DataFusion's planner.
+/// Rewrites a resolved statement for DataFusion's planner.
 ///
 /// # Errors
 /// `InvalidArgument` for an unsupported construct. The message names an alternative.
@@ -119,22 +124,6 @@ fn rewrite(statement: &mut Statement) -> common::Result<()> {
         sets::finish,
     ];
     rewrites.iter().try_for_each(|rewrite| rewrite(statement))
-}
-
-/// The constructs of an analyzed [`SqlVersion::V1`] plan whose values can differ under [`SqlVersion::V2`], as short phrases.
-///
-/// A wrong value that becomes an error, such as an overflow, is not listed.
-#[must_use]
-pub fn corrections(plan: &LogicalPlan) -> BTreeSet<&'static str> {
-    [relational::corrections, temporal::corrections, functions::corrections, numeric::corrections].iter().flat_map(|of| of(plan)).collect()
-}
-
-/// The correction of a [`SqlVersion::V1`] `plan` that ignores the `ORDER BY` of a subquery, which [`corrections`] cannot see.
-///
-/// `with_sorts` is the same query, planned without `enable_subquery_sort_elimination`.
-#[must_use]
-pub fn order_correction(plan: &LogicalPlan, with_sorts: &LogicalPlan) -> Option<&'static str> {
-    relational::order_correction(plan, with_sorts)
 }
 
 // This dependency only selects features.

@@ -1,6 +1,5 @@
 //! The additions to a session, by planning phase.
 
-use crate::version::SqlVersion;
 use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::{DFSchema, Result};
 use datafusion::execution::SessionStateDefaults;
@@ -73,10 +72,9 @@ macro_rules! add_functions {
 }
 
 impl Parts {
-    /// Adds the parts to a session that already has DataFusion's default features, and records `version` in its configuration.
-    pub(crate) fn add_to(self, mut session: SessionStateBuilder, version: SqlVersion) -> SessionStateBuilder {
+    /// Adds the parts to a session that already has DataFusion's default features.
+    pub(crate) fn add_to(self, mut session: SessionStateBuilder) -> SessionStateBuilder {
         let options = session.config().get_or_insert_default().options_mut();
-        options.extensions.insert(version);
         for change in &self.options {
             change(options);
         }
@@ -240,7 +238,7 @@ mod tests {
 
     #[test]
     fn datafusion_has_every_rule_that_is_replaced_or_preceded() {
-        assert_eq!(crate::parts(SqlVersion::V2).place_rules(&mut Optimizer::new().rules), Vec::<String>::new());
+        assert_eq!(crate::parts().place_rules(&mut Optimizer::new().rules), Vec::<String>::new());
     }
 
     #[tokio::test]
@@ -248,8 +246,7 @@ mod tests {
         let constant = Arc::new(|_: &[ColumnarValue]| Ok(ColumnarValue::Scalar(ScalarValue::Int64(Some(-7)))));
         let strpos = SimpleScalarUDF::new_with_signature("strpos", Signature::any(2, Volatility::Immutable), DataType::Int64, constant);
         let parts = Parts { scalar_functions: vec![strpos.into()], ..Parts::default() };
-        let session =
-            SessionContext::new_with_state(parts.add_to(SessionStateBuilder::new_with_default_features(), SqlVersion::V2).build());
+        let session = SessionContext::new_with_state(parts.add_to(SessionStateBuilder::new_with_default_features()).build());
         for call in ["strpos('ab', 'b')", "instr('ab', 'b')", "position('b' in 'ab')"] {
             let batches = session.sql(&format!("select {call}")).await.unwrap().collect().await.unwrap();
             assert_eq!(ScalarValue::try_from_array(batches[0].column(0), 0).unwrap(), ScalarValue::Int64(Some(-7)), "{call}");

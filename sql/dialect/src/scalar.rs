@@ -112,7 +112,7 @@ impl Scalar {
         Self { label: Some(Box::new(label)), ..self }
     }
 
-    /// SQL versions can define one name in different ways.
+    /// Several definitions can have one name.
     fn definition_type(&self) -> Option<TypeId> {
         self.definition.as_deref().map(Any::type_id)
     }

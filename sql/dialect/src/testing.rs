@@ -1,7 +1,6 @@
 //! Test support: runs SQL on plain DataFusion with this crate's additions.
 
 use crate::inventory::Inventory;
-use crate::version::SqlVersion;
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use datafusion::common::config::Dialect;
 use datafusion::error::{DataFusionError, Result};
@@ -11,38 +10,35 @@ use datafusion::prelude::{DataFrame, SessionConfig};
 use std::sync::OnceLock;
 
 /// A session without tables. It has one partition, so that rows come in a repeatable order.
-pub(crate) fn session(version: SqlVersion) -> SessionState {
-    static SESSIONS: [OnceLock<SessionState>; 2] = [OnceLock::new(), OnceLock::new()];
+pub(crate) fn session() -> SessionState {
+    static SESSION: OnceLock<SessionState> = OnceLock::new();
     let build = || {
         let mut config = SessionConfig::new().with_target_partitions(1);
         config.options_mut().sql_parser.dialect = Dialect::PostgreSQL;
         config.options_mut().sql_parser.map_string_types_to_utf8view = false;
-        crate::install(SessionStateBuilder::new().with_config(config).with_default_features(), version).build()
+        crate::install(SessionStateBuilder::new().with_config(config).with_default_features()).build()
     };
-    let mut session = SESSIONS[usize::from(version.is_v1())].get_or_init(build).clone();
+    let mut session = SESSION.get_or_init(build).clone();
     session.mark_start_execution();
     session
 }
 
 async fn plan(session: &SessionState, sql: &str) -> Result<LogicalPlan> {
-    let statement = match SqlVersion::of(session.config_options()) {
-        SqlVersion::V1 => session.sql_to_statement(sql, &Dialect::PostgreSQL)?,
-        SqlVersion::V2 => crate::parse::parse(session, sql).map_err(|e| DataFusionError::External(Box::new(e)))?,
-    };
+    let statement = crate::parse::parse(session, sql).map_err(|e| DataFusionError::External(Box::new(e)))?;
     Ok(crate::resolve::plan_query(session, statement, &[]).await?.plan)
 }
 
-/// The analyzed plan of a query. That of [`SqlVersion::V1`] is the input of [`crate::corrections`].
-pub(crate) async fn analyzed(sql: &str, version: SqlVersion) -> LogicalPlan {
-    let session = session(version);
+/// The analyzed plan of a query.
+pub(crate) async fn analyzed(sql: &str) -> LogicalPlan {
+    let session = session();
     let planned = plan(&session, sql).await;
     let analyzed = planned.and_then(|plan| session.analyzer().execute_and_check(plan, session.config_options(), |_, _| {}));
     analyzed.unwrap_or_else(|e| panic!("{sql}: {e}"))
 }
 
-/// The rows of a [`SqlVersion::V2`] query as [`rows`] formats them, or its error.
+/// The rows of a query as [`rows`] formats them, or its error.
 pub(crate) async fn run(sql: &str) -> Result<Vec<Vec<String>>> {
-    let session = session(SqlVersion::V2);
+    let session = session();
     let planned = plan(&session, sql).await?;
     // Every query of the tests also checks that a distributed plan could name its functions.
     static INVENTORY: OnceLock<Inventory> = OnceLock::new();
@@ -63,12 +59,12 @@ pub(crate) async fn run(sql: &str) -> Result<Vec<Vec<String>>> {
     Ok(rows)
 }
 
-/// The rows of a [`SqlVersion::V2`] query. Each value is formatted as Arrow displays it, and null as `NULL`.
+/// The rows of a query. Each value is formatted as Arrow displays it, and null as `NULL`.
 pub(crate) async fn rows(sql: &str) -> Vec<Vec<String>> {
     run(sql).await.unwrap_or_else(|e| panic!("{sql}: {e}"))
 }
 
-/// The error message of a [`SqlVersion::V2`] query that must fail.
+/// The error message of a query that must fail.
 pub(crate) async fn error(sql: &str) -> String {
     match run(sql).await {
         Ok(rows) => panic!("{sql}: expected an error, got {rows:?}"),
@@ -108,7 +104,7 @@ mod tests {
     async fn queries_give_rows_errors_and_plans() {
         assert_eq!(rows("select 1, null").await, [["1", "NULL"]]);
         assert!(error("select missing").await.contains("missing"));
-        assert_eq!(analyzed("select 1 as n", SqlVersion::V1).await.schema().field(0).name(), "n");
+        assert_eq!(analyzed("select 1 as n").await.schema().field(0).name(), "n");
         check(&[("values (1, 'a'), (2, 'b')", "1|a;2|b"), ("select missing", "error: missing")]).await;
     }
 

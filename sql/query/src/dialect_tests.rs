@@ -192,19 +192,6 @@ async fn operators_have_the_precedence_of_postgresql() {
     .await;
 }
 
-/// Under SQL version 1, macros and rejections take precedence, so they must not have the name of a function.
-#[tokio::test]
-async fn no_function_is_hidden() {
-    let template = crate::session::SessionTemplate::new().unwrap();
-    let state = template.state(sql_dialect::SqlVersion::V1).unwrap();
-    let hidden = sql_dialect::parse::names().filter(|name| {
-        state.scalar_functions().contains_key(*name)
-            || state.aggregate_functions().contains_key(*name)
-            || state.window_functions().contains_key(*name)
-    });
-    assert_eq!(hidden.collect::<Vec<_>>(), Vec::<&str>::new());
-}
-
 #[tokio::test]
 async fn times_of_tables_are_instants_and_their_differences_have_lengths() {
     let since = "at - timestamp '2026-01-01 00:00:00'";

@@ -16,7 +16,7 @@ use futures::TryStreamExt;
 async fn an_aggregate_over_an_interrupted_scan_is_restarted() {
     let (setup, _) = setup_scans(&[Fault::BrokenLate]).await;
     let sql = Sql::new(setup.cluster.clone()).unwrap();
-    let result = sql.query(crate::SqlVersion::V2, "select sum(k), count(*), bit_or(k) from raw.n", Vec::new()).await.unwrap();
+    let result = sql.query("select sum(k), count(*), bit_or(k) from raw.n", Vec::new()).await.unwrap();
     let batches: Vec<_> = result.try_collect().await.unwrap();
     let value = |column: usize| batches[0].column(column).as_primitive::<Int64Type>().value(0);
     assert_eq!((value(0), value(1)), ((0..ROWS).sum::<i64>(), ROWS));

@@ -153,7 +153,7 @@ mod tests {
     async fn a_join_below_a_subquery_gets_its_keys() {
         let schema = Arc::new(Schema::new(vec![Field::new("k", DataType::Int64, false)]));
         let table = Arc::new(MemTable::try_new(schema, vec![vec![]]).unwrap());
-        let mut session = crate::versioned_session_with(crate::SqlVersion::V2, vec![("d.t".to_owned(), table as _)]).unwrap().state();
+        let mut session = crate::session_with(vec![("d.t".to_owned(), table as _)]).unwrap().state();
         enable_fast_path(&mut session);
         let sql = "select a.k from d.t a, d.t b, d.t c where a.k in (select k from d.t where k > 0) and a.k = b.k and b.k = c.k";
         let physical = session.create_physical_plan(&crate::plan(&session, sql).await.unwrap()).await.unwrap();

@@ -6,7 +6,7 @@
 //! - `catalog` resolves table names, and `versions` fixes the version of each table that a session reads.
 //! - `table` is the table provider, and `exec` is its scan operator. `system` has the virtual system tables.
 //! - [`authorization`] decides which tables, columns and rows a principal may read.
-//! - `stored_view` plans deployed views. `bound_view` lets a query read a view of another SQL version.
+//! - `stored_view` plans deployed views.
 //! - `filter_pushdown`, `row_predicates` and `time_predicates` do predicate pushdown. `residual` restores inexact filters.
 //! - `plan_cache` keeps the optimized plans of repeated and prepared statements.
 //! - `planner` applies the final rewrites, including `partial_aggregate` and `day_truncation`.
@@ -18,7 +18,6 @@
 //! - [`lookup`] answers key lookups without planning.
 //! - [`keyed`] finds rows by the row key or through an index, for delta runs, filters and joins.
 //! - [`series`] reads the series of metrics tables for the Prometheus APIs.
-//! - `result_forms` decides how decimals and intervals of a result are written.
 //! - [`spill`] holds the files of operators that exceed their memory. `bounded_memory` replaces the operators that cannot spill.
 //! - [`metrics`] counts queries, plans and busy workers.
 //! - [`functions`] adds JSON and time functions.
@@ -48,7 +47,6 @@ macro_rules! delegate_async {
 }
 
 pub mod authorization;
-mod bound_view;
 mod bounded_memory;
 mod catalog;
 pub mod client;
@@ -75,7 +73,6 @@ mod plan_cache;
 mod planner;
 pub mod process;
 mod residual;
-mod result_forms;
 mod row_predicates;
 mod runtime_filter;
 pub mod series;
@@ -92,7 +89,6 @@ mod wide;
 #[cfg(test)]
 mod wide_tests;
 
-pub use bound_view::BoundView;
 pub use bounded_memory::{Attempt, Footprint, batch_bytes};
 pub use distributed::stage_service;
 pub use error::from_datafusion;
@@ -100,7 +96,5 @@ pub use exec::{ROWS_EXAMINED, ROWS_SCANNED, count_tablet_cpu};
 pub use fast_path::enable_fast_path;
 pub use memory::fit_merge_reservation;
 pub use planner::plan_for_run;
-pub use result_forms::{ResultForms, ValueForm};
-pub use session::{SessionTemplate, Sql, plan, session_with, session_without_tables, versioned_session_with};
-pub use sql_dialect::SqlVersion;
+pub use session::{SessionTemplate, Sql, plan, session_with, session_without_tables};
 pub use stored_view::stored_tables;

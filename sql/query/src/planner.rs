@@ -27,7 +27,7 @@ use datafusion::logical_expr::{Aggregate, Cast, Expr, ExprSchemable, LogicalPlan
 use datafusion::physical_plan::ExecutionPlan;
 use futures::future::BoxFuture;
 use sql_dialect::plan_traversal::{PlanNode, TreeNode};
-use sql_dialect::{SqlVersion, is_exact_sum, make_sums_exact};
+use sql_dialect::{is_exact_sum, make_sums_exact};
 use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -68,30 +68,28 @@ fn plan_portably<'a>(plan: &'a LogicalPlan, session: &'a dyn Session) -> BoxFutu
         let fast_path = is_fast_path(session.config_options());
         let is_run = session.config().get_extension::<Unsorted>().is_some();
         let plan = if fast_path { find_join_keys(plan.clone(), session)? } else { plan.clone() };
-        let (mut plan, version) = (restore_filters(plan)?, SqlVersion::of(session.config_options()));
-        if !fast_path && !version.is_v1() {
+        let mut plan = restore_filters(plan)?;
+        if !fast_path {
             plan = statistics::group_large_distinct(plan, session).await?;
         }
         let counted = !fast_path && plan.exists(|node| Ok(matches!(node, LogicalPlan::Join(_))))?;
-        // Runs and SQL version 1 keep the key order wherever their values depend on it.
-        let may_give_up_order = !fast_path && !is_run && !version.is_v1() && plan.exists(has_ties_or_rounding)?;
+        // Runs keep the key order wherever their values depend on it.
+        let may_give_up_order = !fast_path && !is_run && plan.exists(has_ties_or_rounding)?;
         let large = if may_give_up_order { LargeTables::of(&plan).await? } else { LargeTables::default() };
         if !large.is_empty() {
-            plan = make_sums_exact(plan, version)?;
+            plan = make_sums_exact(plan)?;
         }
         plan = annotate_scans(plan, Usage { any_order: is_run, counted, in_sequence: false })?;
         // Few rows are not worth the look.
         if !fast_path {
-            if !version.is_v1() {
-                plan = push_implied_filters(plan)?;
-            }
+            plan = push_implied_filters(plan)?;
             plan = plan.transform_plans_up(number_by_image)?.data;
             let has_few_threads = is_run || session.config().target_partitions() <= MAX_SEQUENTIAL_THREADS;
-            let may_stream = has_few_threads && !version.is_v1() && !is_staged(session.config());
+            let may_stream = has_few_threads && !is_staged(session.config());
             if may_stream && Footprint::of(session.config()) == Footprint::Normal {
                 plan = statistics::stream_large_groups(plan, session).await?;
             }
-            plan = group_at_tablets(plan, version).await?;
+            plan = group_at_tablets(plan).await?;
             plan = push_attributes(push_top_n(plan.transform_plans_up(count_days)?.data, &large)?)?;
             if may_stream {
                 plan = scan_windows_in_sequence(plan)?;
@@ -109,9 +107,7 @@ fn for_execution(plan: Plan, session: &dyn Session) -> Result<Plan> {
     if is_fast_path(session.config_options()) {
         return Ok(plan);
     }
-    // SQL version 1 keeps the order of its rows while they fit in memory at all.
-    let is_v1 = SqlVersion::of(session.config_options()).is_v1();
-    runtime_filter::install(if is_v1 { plan } else { bounded_memory::let_joins_spill(plan)? })
+    runtime_filter::install(bounded_memory::let_joins_spill(plan)?)
 }
 
 impl QueryPlanner for Planner {

@@ -1,8 +1,6 @@
 //! DataFusion sessions: their setup, and the entry points that plan and run a statement.
 //!
 //! SQL text and parameters go in, and a stream of record batches comes out. Only statements that read are accepted.
-//!
-//! A session has one [`SqlVersion`]. SQL of a definition must run in a session of its artifact's version.
 
 mod describe;
 mod pinned;
@@ -43,7 +41,6 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::SendableRecordBatchStream;
 use datafusion::prelude::{DataFrame, SQLOptions, SessionConfig, SessionContext};
 use datafusion::sql::parser::Statement;
-use derived::artifact::Review;
 use derived::project::{Compiled, Compiler, Deployed};
 use derived::{Artifact, Project};
 use parking_lot::Mutex;
@@ -51,9 +48,8 @@ use protocol::catalog::{Catalog, erasure};
 #[cfg(test)]
 pub(super) use queries::run;
 pub(crate) use restrictions::refuse_row_policies;
-use sql_dialect::parse::SessionFactory;
+use sql_dialect::SessionValues;
 use sql_dialect::resolve::{self, Planned};
-use sql_dialect::{SessionValues, SqlVersion};
 use std::collections::HashMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
@@ -74,8 +70,7 @@ pub struct SessionTemplate {
     runtime: Arc<RuntimeEnv>,
     /// The parallelism of a query. Each partition of a sort reserves memory, so little memory allows only a few.
     partitions: usize,
-    v1: OnceLock<Result<SessionState>>,
-    v2: OnceLock<Result<SessionState>>,
+    state: OnceLock<Result<SessionState>>,
 }
 
 impl SessionTemplate {
@@ -108,21 +103,20 @@ impl SessionTemplate {
     fn with(pool: AdjustablePool, partitions: usize) -> Result<Self> {
         let pool = Arc::new(TrackConsumersPool::new(pool, REPORTED_CONSUMERS));
         let runtime = RuntimeEnvBuilder::new().with_memory_pool(pool).with_disk_manager_builder(spill::disk_manager());
-        Ok(Self { runtime: runtime.build_arc().map_err(|e| from_datafusion(&e))?, partitions, v1: OnceLock::new(), v2: OnceLock::new() })
+        Ok(Self { runtime: runtime.build_arc().map_err(|e| from_datafusion(&e))?, partitions, state: OnceLock::new() })
     }
 
-    fn empty_session(&self, version: SqlVersion) -> Result<SessionContext> {
-        empty_session(version, self.runtime.clone(), SessionConfig::new().with_target_partitions(self.partitions))
+    fn empty_session(&self) -> Result<SessionContext> {
+        empty_session(self.runtime.clone(), SessionConfig::new().with_target_partitions(self.partitions))
     }
 
-    /// The session that others of `version` are copies of, made now if it is not there yet.
+    /// The session that others are copies of, made now if it is not there yet.
     ///
     /// # Errors
     /// `Internal` if it cannot be set up.
-    pub fn state(&self, version: SqlVersion) -> Result<&SessionState> {
-        let make = || Ok(self.empty_session(version)?.state());
-        let state = if version.is_v1() { &self.v1 } else { &self.v2 };
-        state.get_or_init(make).as_ref().map_err(Clone::clone)
+    pub fn state(&self) -> Result<&SessionState> {
+        let make = || Ok(self.empty_session()?.state());
+        self.state.get_or_init(make).as_ref().map_err(Clone::clone)
     }
 }
 
@@ -251,12 +245,12 @@ impl Sql {
     }
 
     /// A session for one query (or several over the same versions), with every table as `dataset.name` and the
-    /// [`functions`]: at its version in `pins`, else as it is when the session first uses it. It has the default SQL version.
+    /// [`functions`]: at its version in `pins`, else as it is when the session first uses it.
     ///
     /// # Errors
     /// `Internal` if the session cannot be set up.
     pub fn context(&self, pins: HashMap<TableId, VersionMap>) -> Result<SessionContext> {
-        Ok(SessionContext::new_with_state(self.session(SqlVersion::default(), pins)?))
+        Ok(SessionContext::new_with_state(self.session(pins)?))
     }
 
     pub(super) fn plans(&self) -> &PlanCache {
@@ -270,12 +264,12 @@ impl Sql {
     }
 
     /// As [`Self::session`]. Unqualified tables are looked up in the datasets of `search_path` first.
-    pub(super) fn session_on(&self, version: SqlVersion, versions: Arc<Versions>, search_path: Vec<String>) -> Result<SessionState> {
+    pub(super) fn session_on(&self, versions: Arc<Versions>, search_path: Vec<String>) -> Result<SessionState> {
         let catalogs = MemoryCatalogProviderList::new();
         let template = self.template.clone();
-        let views = ViewPlanner { new_session: Arc::new(move || template.state(version).cloned()), now: self.cluster.clock().now() };
+        let views = ViewPlanner { new_session: Arc::new(move || template.state().cloned()), now: self.cluster.clock().now() };
         let (catalog, caller) = (self.caller.catalog().unwrap_or_else(|| self.cluster.catalog()), self.caller.clone());
-        let mut session = self.template.state(version)?.clone();
+        let mut session = self.template.state()?.clone();
         if search_path.iter().any(|dataset| dataset != NO_DATASET) {
             session.config_mut().options_mut().catalog.default_schema = SEARCH_PATH.to_owned();
         }
@@ -292,12 +286,12 @@ impl Sql {
     ///
     /// # Errors
     /// As [`session_with`].
-    pub fn session_with(&self, version: SqlVersion, tables: Vec<(String, Arc<dyn TableProvider>)>) -> Result<SessionContext> {
-        fill(self.template.empty_session(version)?, tables)
+    pub fn session_with(&self, tables: Vec<(String, Arc<dyn TableProvider>)>) -> Result<SessionContext> {
+        fill(self.template.empty_session()?, tables)
     }
 
     /// Compiles a project of derived tables; `tables` are the raw ones of the cluster. The `deployed` definitions
-    /// decide the SQL versions that the project leaves open. It takes its time, so not on a thread of the runtime.
+    /// keep their fingerprints if their rows stay. It takes its time, so not on a thread of the runtime.
     ///
     /// # Errors
     /// `Internal` if no session can be set up.
@@ -314,12 +308,6 @@ impl Sql {
         Ok(compiled)
     }
 
-    /// The review of a definition, if an earlier release has compiled it. As [`Self::compile`], not on a thread of the runtime.
-    #[must_use]
-    pub fn review(&self, catalog: &Catalog, name: &str) -> Option<Arc<Review>> {
-        self.authorizer.review(catalog, name)
-    }
-
     /// See [`Compiler::keeps_rows`]; as [`Self::compile`], not on a thread of the runtime.
     #[must_use]
     pub fn keeps_rows(&self, old: (&Artifact, &Catalog), new: (&Artifact, &Compiled)) -> bool {
@@ -334,7 +322,7 @@ pub(super) async fn plan_read(session: &SessionState, statement: Statement, para
     let reads = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
     reads.verify_plan(&planned).map_err(|_| only_reads())?;
     restrictions::check_analyze(&planned)?;
-    let plan = describe::with_table_types(planned, SqlVersion::of(session.config_options())).map_err(|e| from_datafusion(&e))?;
+    let plan = describe::with_table_types(planned).map_err(|e| from_datafusion(&e))?;
     Ok(Planned { plan, columns, has_zone })
 }
 
@@ -376,11 +364,7 @@ pub async fn plan(session: &SessionState, sql: &str) -> Result<LogicalPlan> {
 /// # Errors
 /// `Internal` if the session cannot be set up.
 pub fn session_without_tables() -> Result<SessionContext> {
-    standalone_session(SqlVersion::default())
-}
-
-fn standalone_session(version: SqlVersion) -> Result<SessionContext> {
-    empty_session(version, Arc::default(), SessionConfig::new())
+    empty_session(Arc::default(), SessionConfig::new())
 }
 
 /// A session as [`session_without_tables`] gives it, with these tables by `dataset.name`.
@@ -388,15 +372,7 @@ fn standalone_session(version: SqlVersion) -> Result<SessionContext> {
 /// # Errors
 /// `InvalidArgument` for a name without a dataset.
 pub fn session_with(tables: Vec<(String, Arc<dyn TableProvider>)>) -> Result<SessionContext> {
-    versioned_session_with(SqlVersion::default(), tables)
-}
-
-/// As [`session_with`], for any SQL version.
-///
-/// # Errors
-/// As [`session_with`].
-pub fn versioned_session_with(version: SqlVersion, tables: Vec<(String, Arc<dyn TableProvider>)>) -> Result<SessionContext> {
-    fill(standalone_session(version)?, tables)
+    fill(session_without_tables()?, tables)
 }
 
 fn fill(session: SessionContext, tables: Vec<(String, Arc<dyn TableProvider>)>) -> Result<SessionContext> {
@@ -413,9 +389,9 @@ fn fill(session: SessionContext, tables: Vec<(String, Arc<dyn TableProvider>)>) 
     Ok(session)
 }
 
-fn empty_session(version: SqlVersion, runtime: Arc<RuntimeEnv>, config: SessionConfig) -> Result<SessionContext> {
+fn empty_session(runtime: Arc<RuntimeEnv>, config: SessionConfig) -> Result<SessionContext> {
     let mut config = config.with_information_schema(true).with_create_default_catalog_and_schema(false);
-    config = config.with_default_catalog_and_schema(CATALOG, NO_DATASET).with_extension(Arc::new(SessionFactory(standalone_session)));
+    config = config.with_default_catalog_and_schema(CATALOG, NO_DATASET);
     let parser = &mut config.options_mut().sql_parser;
     // The one dialect in which -> and ->> bind tighter than comparisons.
     parser.dialect = Dialect::PostgreSQL;
@@ -426,7 +402,7 @@ fn empty_session(version: SqlVersion, runtime: Arc<RuntimeEnv>, config: SessionC
         .with_default_features()
         .with_query_planner(Arc::new(planner::Planner));
     let state = with_functions(fast_path::with_rules(sql_dialect::parse::with_rules(state)))?;
-    Ok(SessionContext::new_with_state(sql_dialect::install(state, version).build()))
+    Ok(SessionContext::new_with_state(sql_dialect::install(state).build()))
 }
 
 /// Adds the [`functions`] and their operators before the session is built, so that [`sql_dialect::install`] can replace them.

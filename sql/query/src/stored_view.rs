@@ -18,7 +18,7 @@ use std::sync::Arc;
 /// Plans the views of one session.
 #[derive(Clone)]
 pub(super) struct ViewPlanner {
-    /// Returns a session without tables, of the reading session's SQL version.
+    /// Returns a session without tables.
     pub new_session: Arc<dyn Fn() -> Result<SessionState> + Send + Sync>,
     /// The value of `now()` in views.
     pub now: Micros,

@@ -10,7 +10,6 @@ mod pods;
 mod project_commands;
 mod result_forms;
 mod salt;
-mod sql_versions;
 mod stream;
 mod undo;
 mod window_changes;

@@ -4,11 +4,11 @@ use super::{Fixture, hinted};
 use serde_json::json;
 
 #[test]
-fn each_sql_version_keeps_its_own_functions() {
+fn the_functions_of_the_dialect_replace_those_of_datafusion() {
     let tables = Fixture::start();
     let sql = "select u, n, cast(v * 0.75 as int), s ->> 'kind', cast(ts as date), date_part('hour', ts), round(v / 4.0) from raw.events";
-    assert_ne!(tables.assert_same_in(1, sql), tables.assert_same_in(2, sql));
-    tables.assert_same_in(1, "select u, avg(v), first_value(v order by n desc) from raw.events group by u");
+    tables.assert_same(sql);
+    tables.assert_same("select u, avg(v), first_value(v order by n desc) from raw.events group by u");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Distributed queries: the same rows as in one process, the functions of both SQL versions, plans, and failures.
+//! Distributed queries: the same rows as in one process, functions, plans, and failures.
 
 mod failures;
 mod functions;
@@ -51,15 +51,10 @@ impl Fixture {
 
     /// The rows of a query as JSON arrays. With 0 tasks it runs in one process.
     #[track_caller]
-    fn rows_in(&self, version: u8, tasks: usize, sql: &str) -> Vec<Value> {
-        let (status, answer) = self.http.post("/v1/sql", &json!({"query": hinted(tasks, sql), "sql_version": version})).unwrap();
+    fn rows(&self, tasks: usize, sql: &str) -> Vec<Value> {
+        let (status, answer) = self.http.post("/v1/sql", &json!({"query": hinted(tasks, sql)})).unwrap();
         assert_eq!(status, 200, "{tasks} tasks: {sql}: {answer}");
         answer["rows"].as_array().unwrap().clone()
-    }
-
-    #[track_caller]
-    fn rows(&self, tasks: usize, sql: &str) -> Vec<Value> {
-        self.rows_in(2, tasks, sql)
     }
 
     /// The `plan` of each row of an `EXPLAIN` whose `plan_type` starts with `kind`.
@@ -72,11 +67,11 @@ impl Fixture {
     /// Checks that a query has stages, and gives the same rows over 1, 2 and 7 tasks as in one process. Returns these rows.
     /// Their order is compared if the text ends in `-- ordered`.
     #[track_caller]
-    fn assert_same_in(&self, version: u8, sql: &str) -> Vec<Value> {
-        let plan = self.rows_in(version, 2, &format!("explain {sql}"));
+    fn assert_same(&self, sql: &str) -> Vec<Value> {
+        let plan = self.rows(2, &format!("explain {sql}"));
         assert!(plan.iter().any(|row| row[0] == "Stage 1"), "{sql} is not distributed: {:?}", plan.last());
         let run = |tasks: usize| {
-            let mut rows = self.rows_in(version, tasks, sql);
+            let mut rows = self.rows(tasks, sql);
             if !sql.ends_with("-- ordered") {
                 rows.sort_by_key(Value::to_string);
             }
@@ -84,14 +79,9 @@ impl Fixture {
         };
         let expected = run(0);
         for tasks in [1, 2, MANY_TASKS] {
-            assert_eq!(run(tasks), expected, "version {version}, {tasks} tasks: {sql}");
+            assert_eq!(run(tasks), expected, "{tasks} tasks: {sql}");
         }
         expected
-    }
-
-    #[track_caller]
-    fn assert_same(&self, sql: &str) -> Vec<Value> {
-        self.assert_same_in(2, sql)
     }
 }
 

@@ -112,10 +112,10 @@ fn float_sums_are_exact_over_any_number_of_tasks() {
     let tables = Fixture::start();
     // Each three events add up to 1.
     let total = (EVENTS / 3) as f64;
-    for (version, tasks) in [(2, 1), (2, 2), (2, MANY_TASKS), (1, MANY_TASKS)] {
-        let row = &tables.rows_in(version, tasks, "select sum(f), avg(f) from raw.events")[0];
+    for tasks in [1, 2, MANY_TASKS] {
+        let row = &tables.rows(tasks, "select sum(f), avg(f) from raw.events")[0];
         assert_eq!((row[0].as_f64(), row[1].as_f64()), (Some(total), Some(total / EVENTS as f64)), "{tasks} tasks");
-        let sums = tables.rows_in(version, tasks, "select sum(f) from raw.events where u between 4 and 5 group by u order by u");
+        let sums = tables.rows(tasks, "select sum(f) from raw.events where u between 4 and 5 group by u order by u");
         assert_eq!(sums.iter().map(|row| row[0].as_f64().unwrap()).collect::<Vec<_>>(), [1.0, 100.0], "{tasks} tasks");
     }
 }

@@ -182,7 +182,7 @@ fn the_direct_path_gives_the_bytes_of_the_planner() {
     let mut compared = [0; 4];
     for case in 0..cases {
         let (sql, params) = statement(&mut rng, &[EVENTS, DAYS, FLAGS, COPY][case % 4]);
-        let (format, version) = (*FORMATS.choose(&mut rng).unwrap(), pick(&mut rng, &json!([null, 1, 2])));
+        let (format, version) = (*FORMATS.choose(&mut rng).unwrap(), pick(&mut rng, &json!([null, 2])));
         let body = |prefix: &str| json!({"query": format!("{prefix}{sql}"), "params": params, "sql_version": version});
         let found = respond(&http, format, &body(""));
         if direct_answers(&http) > direct {

@@ -11,6 +11,7 @@ mod m01_cluster_version;
 mod m02_cron_patterns;
 mod m03_promql_version;
 mod m04_access_notices;
+mod m05_sql_semantics;
 
 use cluster_client::Cluster;
 use common::Result;
@@ -38,5 +39,10 @@ pub(crate) struct Migration {
 }
 
 /// In the order in which they run.
-pub(crate) const ALL: &[Migration] =
-    &[m01_cluster_version::MIGRATION, m02_cron_patterns::MIGRATION, m03_promql_version::MIGRATION, m04_access_notices::MIGRATION];
+pub(crate) const ALL: &[Migration] = &[
+    m01_cluster_version::MIGRATION,
+    m02_cron_patterns::MIGRATION,
+    m03_promql_version::MIGRATION,
+    m04_access_notices::MIGRATION,
+    m05_sql_semantics::MIGRATION,
+];

@@ -231,7 +231,7 @@ impl Report {
         part("Wrong", self.problems.iter().map(|p| block("text", p)).collect());
         part("Changes", self.plan.as_ref().filter(|p| p.changes).map(Plan::markdown).unwrap_or_default());
         let notes = self.plan.as_ref().map(Plan::notes).filter(|notes| !notes.is_empty());
-        part("SQL versions", notes.map(|notes| block("text", notes.trim_end())).unwrap_or_default());
+        part("Warnings", notes.map(|notes| block("text", notes.trim_end())).unwrap_or_default());
         part("Unit tests", self.tests.iter().map(Outcome::markdown).collect());
         part("Rows, compared with production", self.trial.as_ref().map(Trial::markdown).unwrap_or_default());
         if self.chosen && self.trial.is_some() {

@@ -71,7 +71,7 @@ pub async fn run(command: SourcesCommand) -> Result<ExitCode> {
 fn declared(dir: &Path) -> Result<BTreeSet<String>> {
     let project = Project::from_folder(dir).map_err(|e| anyhow!("{e}"))?;
     let sources = project.sources().map(|(_, _, source)| source.map(|s| s.spec.name));
-    let seeds = project.seeds(&[]).map(|(_, _, seed)| seed.map(|s| s.spec.name));
+    let seeds = project.seeds().map(|(_, _, seed)| seed.map(|s| s.spec.name));
     sources.chain(seeds).collect::<Result<_, _>>().map_err(|e| anyhow!("{e}"))
 }
 

@@ -86,7 +86,6 @@ mod tests {
         let narrower = json!({ "access": access, "widens": [] });
         assert!(waits("apply: all", wider.clone()) && !waits("widen_access: true", wider));
         assert!(waits("apply: metadata", narrower.clone()) && !waits("apply: additive", narrower));
-        assert!(waits("apply: all", json!({ "access": access })), "the gateway has not analysed the change");
         assert!(waits("apply: additive", json!({ "quotas": ["a"] })) && waits("apply: nothing", json!({})));
     }
 }

@@ -1,4 +1,4 @@
-//! Commands that work on a project's files. They need no cluster, but look up SQL versions, undeclared tables or sample rows in one.
+//! Commands that work on a project's files. They need no cluster, but look up deployed definitions, undeclared tables or sample rows in one.
 //!
 //! - `docs`: generates a static documentation site.
 //! - `fmt`: formats files.

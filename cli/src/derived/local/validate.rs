@@ -107,7 +107,7 @@ fn show(loaded: &LoadedProject, chosen: Option<&BTreeSet<String>>) {
             NodeState::Compiled(artifact) => {
                 println!("{}: valid", node.name);
                 artifact.warnings.iter().for_each(|warning| println!("  warning: {warning}"));
-                if let Some(note) = loaded.compiled.notes.get(&node.name) {
+                if let Some(note) = loaded.compiled.repairs.get(&node.name) {
                     println!("  note: {note}");
                 }
             }
@@ -120,7 +120,7 @@ fn show(loaded: &LoadedProject, chosen: Option<&BTreeSet<String>>) {
 fn as_json(loaded: &LoadedProject, chosen: Option<&BTreeSet<String>>, problems: &[String]) -> Value {
     let node = |n: &derived::project::Node| match &n.state {
         NodeState::Compiled(a) => {
-            let note = loaded.compiled.notes.get(&n.name);
+            let note = loaded.compiled.repairs.get(&n.name);
             json!({ "name": n.name, "file": n.file, "state": "valid", "warnings": a.warnings, "note": note })
         }
         NodeState::Blocked(by) => json!({ "name": n.name, "file": n.file, "state": "blocked", "by": by }),

@@ -47,13 +47,10 @@ pub struct BackfillArgs {
 pub async fn run(args: BackfillArgs) -> Result<ExitCode> {
     let client = args.url.client()?;
     let tables = args.tables.some(&client).await?;
-    let mut body = json!({
+    let body = json!({
         "from": args.times.from.map(Micros::to_rfc3339), "to": args.times.to.map(Micros::to_rfc3339), "hold_downstream": args.hold_downstream,
+        "unfreeze": args.unfreeze,
     });
-    // Earlier gateways reject the field.
-    if args.unfreeze {
-        body["unfreeze"] = true.into();
-    }
     let (verb, outcome) = if args.release { ("release", "no longer holds its readers") } else { ("backfill", "is due again") };
     for table in &tables {
         let request = client.request(Method::POST, &["derived", table, verb]);

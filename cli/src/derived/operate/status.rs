@@ -115,7 +115,7 @@ fn details(table: &TableStatus) -> String {
     let late = (table.late_rows > 0).then(|| format!("{} came too late", print::count(table.late_rows, "row")));
     let lag = table.lag_ms.map(|ms| format!("{} behind", print::time(Duration::from_millis(ms))));
     let pod = table.pod.as_ref().and_then(PodStatus::summary);
-    let repair = table.repair.iter().map(|_| "needs a repair".to_owned());
+    let repair = table.repair.iter().map(|_| "waits for an apply".to_owned());
     let stale = table.stale.then(|| "stale".to_owned());
     let stands_for = table.stands_for.iter().filter(|_| table.state != TableState::Fresh).map(|time| format!("stands for {time}"));
     let waits_for = table.waits_for.iter().filter(|_| table.waits.is_empty()).map(|ancestor| format!("waits for {ancestor}"));
@@ -247,7 +247,7 @@ async fn status(client: &Client, tables: &[String], wait: Option<Duration>) -> R
     Ok(all)
 }
 
-/// The sources and exports of these tables, or of all. A gateway of an earlier release has no such route.
+/// The sources and exports of these tables, or of all. A failed request gives none.
 async fn connectors(client: &Client, tables: &[String]) -> Vec<ConnectorStatus> {
     let Connectors { mut connectors } = client.get(&["connectors"]).await.unwrap_or_default();
     connectors.retain(|status| tables.is_empty() || status.tables.iter().any(|link| tables.contains(&link.table)));

@@ -22,9 +22,7 @@ pub async fn run(
     for table in &tables.names(client).await? {
         let request =
             || client.request(Method::POST, &["derived", table, "verify"]).query(&[("repair", repair), ("drop_frozen", drop_frozen)]);
-        // An earlier release refuses the parameter.
-        let first = if recompute { request().query(&[("recompute", true)]) } else { request() };
-        found.push(match client.json::<Verified>(first).await {
+        found.push(match client.json::<Verified>(request().query(&[("recompute", recompute)])).await {
             Err(e) if tables.tables.is_empty() && cannot_be_recomputed(&e) => {
                 eprintln!("warning: only the checksums of {table} are verified: {e}");
                 client.json::<Verified>(request()).await?

@@ -1,7 +1,7 @@
 //! Local compilation: reads a project's folder and compiles it in this process.
 //!
 //! If the project reads tables that it does not declare, their schemas come from the gateway when one is reachable. So do the
-//! deployed definitions that decide SQL versions. Without a gateway, a definition without `sql_version` has version 2.
+//! deployed definitions that decide fingerprints.
 
 use super::plan_output::Plan;
 use super::upload::DeployRequest;
@@ -97,7 +97,7 @@ pub async fn load_with(mut compiler: Compiler, dir: &Path, environment: &str, ur
     Ok((LoadedProject { dir: dir.to_owned(), project, compiled, cluster }, compiler))
 }
 
-/// `None` if no gateway of this release answers, which must not fail a local command.
+/// `None` if no gateway answers, which must not fail a local command.
 async fn deployed(environment: &str, url: &UrlArgs) -> Option<Deployed> {
     let client = Client::new(&url.url).ok()?;
     let request = client.request(Method::GET, &["derived", "sql-versions"]).query(&[("environment", environment)]);

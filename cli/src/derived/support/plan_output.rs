@@ -29,7 +29,7 @@ pub enum Severity {
 }
 
 impl Severity {
-    /// Grades the change of a table, source or connector. A kind that only a later release knows is the worst.
+    /// Grades the change of a table, source or connector. An unknown kind is the worst.
     fn of(change: &str) -> Self {
         match serde_json::from_value::<Change>(change.into()) {
             Ok(Change::Unchanged) => Self::Nothing,
@@ -69,10 +69,9 @@ pub struct Plan {
     access: Vec<access_policy::PolicyChange>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     connectors: Vec<ConnectorChange>,
-    /// `None` if a release up to 0.2.0 made the plan.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    widens: Option<Vec<Widening>>,
-    /// The fields that only a later release knows.
+    #[serde(default)]
+    widens: Vec<Widening>,
+    /// The fields that this program does not know.
     #[serde(flatten)]
     unknown: BTreeMap<String, Value>,
 }
@@ -123,8 +122,6 @@ struct Entry {
     inputs: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    note: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     repair: Option<String>,
 }
@@ -177,16 +174,9 @@ impl Plan {
             || self.widenings().iter().any(|widening| widening.confirm)
     }
 
-    /// The effects that widen access. In a plan without that analysis, every change of the policy or of a source's tags may.
+    /// The effects that widen access.
     pub fn widenings(&self) -> Vec<Widening> {
-        self.widens.clone().unwrap_or_else(|| {
-            let is_risky = |s: &SourceChange| s.change == "changed" && s.keys.iter().any(|key| key == "notes" || key == "subject");
-            let effect = "possibly: the release that made this plan does not report the effects".into();
-            (!self.access.is_empty() || self.change.iter().any(is_risky))
-                .then_some(Widening { effect, confirm: true })
-                .into_iter()
-                .collect()
-        })
+        self.widens.clone()
     }
 
     /// Every change with its severity, and in words. [`Self::widenings`] are judged apart.
@@ -214,7 +204,7 @@ impl Plan {
         all.extend(seeds.iter().map(|seed| (Severity::of_seed(&seed.status), format!("{} is {}", seed.name, seed.status))));
         all.extend(tables.iter().map(|table| named(&table.name, table.most_severe_change())));
         all.extend((!access.is_empty()).then(|| (Severity::Additive, "the access policy changes".to_owned())));
-        all.extend(unknown.keys().map(|key| (Severity::All, format!("the plan has '{key}', which this release does not know"))));
+        all.extend(unknown.keys().map(|key| (Severity::All, format!("the plan has '{key}', which this program does not know"))));
         all.retain(|(severity, _)| *severity > Severity::Nothing);
         if *changes && all.is_empty() {
             all.push((Severity::Metadata, "the deployment changes".into()));
@@ -268,11 +258,10 @@ impl Plan {
         )
     }
 
-    /// Access warnings, the tables that need a repair, and what SQL versions mean for results. Unchanged tables are included.
+    /// Access warnings, and the tables that wait for an apply.
     pub fn notes(&self) -> String {
         let repairs = self.tables.iter().filter_map(|t| Some(format!("warning: {}: {}\n", t.name, t.repair.as_ref()?)));
-        let warnings = self.warnings.iter().map(|warning| format!("warning: {warning}\n")).chain(repairs);
-        warnings.chain(self.tables.iter().filter_map(|t| Some(format!("note: {}: {}\n", t.name, t.note.as_ref()?)))).collect()
+        self.warnings.iter().map(|warning| format!("warning: {warning}\n")).chain(repairs).collect()
     }
 
     /// For people: what differs, one a line.

@@ -117,8 +117,6 @@ pub async fn apply_planned(client: &Client, sent: DeployRequest, plan: serde_jso
         tokio::time::sleep(std::time::Duration::from_millis(50 * attempt)).await;
         match client.put_json(Method::POST, &["derived", "apply"], &retry).await {
             Err(error) if is_outdated(&error) => {}
-            // A gateway of release 0.2.0.
-            Err(error) if format!("{error:#}").contains("unknown field `plan`") => break,
             done => return done,
         }
     }
@@ -159,9 +157,6 @@ pub fn report(found: &Findings) {
         println!("{}: {}", table.name, table.status);
         for warning in &table.warnings {
             println!("  warning: {warning}");
-        }
-        if let Some(note) = &table.note {
-            println!("  note: {note}");
         }
     }
 }

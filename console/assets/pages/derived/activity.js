@@ -28,8 +28,7 @@ export function activity({ status, settings }, backfill = status?.backfill ?? nu
   const hidden = Math.max(0, failures.length - MAX_ITEMS) + Math.max(0, waits.length - MAX_ITEMS);
   const isPodWell = pod?.state === "running" || pod?.state === "gateway";
   return [
-    broken && notice("critical", h("strong", null, "The definition cannot run"), "\n", errorText(broken)),
-    repair && notice("critical", h("strong", null, "Needs a repair"), "\n", errorText(`The table ${repair}`)),
+    broken && notice("critical", h("strong", null, repair ? "Waits for an apply" : "The definition cannot run"), "\n", errorText(broken)),
     failures.slice(0, MAX_ITEMS).map(({ windows, error, attempts, given_up: isGivenUp, at }) => {
       const next = attempts > 0 && (isGivenUp ? ". A change that could repair it starts another attempt." : ". It has retries left.");
       const when = h("span.muted", null, attempts > 0 && `${format.plural(attempts, "attempt")}, `, timeAgo(at), next);

@@ -64,9 +64,6 @@ pub fn explain_with(artifact: &Artifact, refreshing: &Refreshing) -> String {
     if !artifact.views.is_empty() {
         line("inlines", artifact.views.join(", "));
     }
-    if artifact.sql_version.is_v1() {
-        line("sql", "version 1".to_owned());
-    }
     if let Some(schedule) = &artifact.timing.schedule {
         let due = if artifact.uses_run_time { "; each makes it due" } else { "" };
         line("schedule", format!("due work starts at {} in {}{due}", schedule.text, schedule.zone));

@@ -34,11 +34,11 @@ pub enum Frozen {
 
 impl RetainedHistory {
     /// Retains `windows` of the serving table `old` for a definition with the table `spec` and the output `columns`. `beside` is
-    /// true if the rows are copied into another table.
+    /// true if the rows are copied into another table. With `converts`, a column of another type keeps its values too.
     ///
     /// # Errors
     /// A message if the old rows do not fit the new key, or cannot be assigned to windows.
-    pub fn of(spec: &TableSpec, columns: &[&str], old: &Table, windows: RangeSet, beside: bool) -> Result<Self, String> {
+    pub fn of(spec: &TableSpec, columns: &[&str], old: &Table, windows: RangeSet, beside: bool, converts: bool) -> Result<Self, String> {
         let (was, is) = (types(&old.spec), types(spec));
         if let Some(part) = spec.key.iter().find(|p| !p.hidden && was.get(&p.name) != is.get(&p.name)) {
             return Err(format!("'{}' is in the new key, but the existing rows have no such column of that type", part.name));
@@ -49,7 +49,7 @@ impl RetainedHistory {
             return Err("they have no time column that assigns them to windows: omit --keep-frozen and --forward-only".into());
         }
         let published = columns.iter().copied().filter(|name| is.contains_key(*name));
-        let columns = published.map(|name| match was.get(name) == is.get(name) {
+        let columns = published.map(|name| match was.get(name) == is.get(name) || (converts && was.contains_key(name)) {
             true => format!("\"{name}\""),
             false => format!("NULL AS \"{name}\""),
         });
@@ -88,7 +88,7 @@ mod tests {
         let stays = |artifact: &Artifact, old: &Artifact, beside| {
             let old = Table::create(TableId(1), TableKind::Derived, old.spec.clone()).unwrap();
             let columns: Vec<&str> = artifact.columns.iter().map(|c| c.name.as_str()).collect();
-            RetainedHistory::of(&artifact.spec, &columns, &old, RangeSet::all(), beside).is_ok()
+            RetainedHistory::of(&artifact.spec, &columns, &old, RangeSet::all(), beside, false).is_ok()
         };
         assert!(stays(&by_date, &by_date, true) && !stays(&by_time, &by_date, true));
         assert!(stays(&folded, &folded, false) && !stays(&folded, &folded, true));

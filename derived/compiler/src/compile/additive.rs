@@ -19,7 +19,7 @@ pub(crate) fn keeps_rows(planner: &mut Planner, (old, deployed): (&Artifact, &[T
         let plan = fingerprint::deciding(&plans);
         // A deployed input may have gained columns since the rows were computed.
         let reads_more = lineage::of(plan).sources().any(|source| old.omits(source));
-        fingerprint::text(plan).ok().zip(super::structure::hash(plan, &[]).ok()).filter(|_| !reads_more && !has_asof_join(plan))
+        super::structure::hashes(plan, &[]).ok().filter(|_| !reads_more && !has_asof_join(plan))
     };
     let same_strategy = match (&old.strategy, &new.strategy) {
         (Strategy::Merge(old), Strategy::Merge(new)) => old.order_by == new.order_by && old.columns.iter().all(|c| new.columns.contains(c)),

@@ -25,12 +25,11 @@ pub(super) const MAP_CAST: &str =
 /// `InvalidArgument` if its SQL does not resolve against them.
 pub fn delta_support(session: NewSession<'_>, artifact: &Artifact, inputs: &[Table]) -> Result<DeltaSupport> {
     let mut planner = Planner::new(&session()?);
-    planner.select(artifact.sql_version)?;
     inputs.iter().try_for_each(|table| planner.register(table))?;
     analyze(&planner, artifact, &inputs.iter().collect::<Vec<_>>())
 }
 
-/// The same with a planner that has the inputs and the definition's SQL version.
+/// The same with a planner that has the inputs.
 pub(super) fn analyze(planner: &Planner, artifact: &Artifact, inputs: &[&Table]) -> Result<DeltaSupport> {
     if let Some(why) = artifact.delta_obstacle(inputs.iter().copied()) {
         return Ok(DeltaSupport::Impossible(why));

@@ -2,7 +2,7 @@
 //!
 //! They enter the fingerprint, and a referenced table becomes an input. A definition has them in two cases:
 //!
-//! - It is deployed so, as by releases up to 0.2.0, and neither its SQL nor these tests have changed. It thereby keeps its rows.
+//! - It is deployed so, and neither its SQL nor these tests have changed. It thereby keeps its rows.
 //! - It is a merge, and such a test names a column that the merge does not publish.
 
 use super::{expectations, references};
@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn a_deployed_definition_keeps_its_embedded_tests_until_it_changes() {
-        // This test is embedded, as the merge does not publish `cents`. Every such test of an earlier release is.
+        // This test is embedded, as the merge does not publish `cents`.
         let merge =
             "strategy: {merge: {key: [user_id], order_by: cents, columns: {device: latest}}}\ntests: [{name: paid, expect: cents > 0}]\n";
         let orders = ORDERS.replace("cents", "cents, device");

@@ -89,7 +89,6 @@ pub(crate) fn check_targets(
         let (Some((table, to)), [column]) = (test.target(), test.columns()) else { continue };
         let (Some(own), Some(other)) = (known.get(&artifact.name), known.get(table)) else { continue };
         let mut compare = || {
-            planner.select(artifact.sql_version)?;
             planner.register(&own.table)?;
             planner.register(&other.table)?;
             let sql = format!("SELECT 1 AS one FROM {} AS _q JOIN {table} AS _r ON _r.\"{to}\" = _q.\"{column}\"", artifact.name);

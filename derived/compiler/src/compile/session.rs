@@ -16,15 +16,14 @@ use datafusion::sql::sqlparser::ast::{SetExpr, Statement as SqlStatement};
 use futures::FutureExt;
 use sql_dialect::declared::{self, Annotations};
 use sql_dialect::parse::{
-    RUN_TIME, SessionFactory, WINDOW_END, WINDOW_START, parse, parse_as_written, placeholders, refusal, replace, without_clocks,
-    without_semicolon,
+    RUN_TIME, WINDOW_END, WINDOW_START, parse, parse_as_written, placeholders, refusal, replace, without_clocks, without_semicolon,
 };
 use sql_dialect::plan_traversal::{PlanNode, TreeNode};
-use sql_dialect::{SqlVersion, resolve};
+use sql_dialect::resolve;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-/// Makes an empty session with the gateway's dialect and functions. Its tables are not used. It must have a [`SessionFactory`].
+/// Makes an empty session with the gateway's dialect and functions. Its tables are not used.
 pub type NewSession<'a> = &'a dyn Fn() -> Result<SessionContext>;
 
 /// A definition's SQL, parsed but not yet planned.
@@ -38,8 +37,6 @@ pub(crate) struct ParsedSql {
     pub uses_window: bool,
     /// It uses the scheduled time.
     pub uses_run_time: bool,
-    /// The version under which it was read, and must be planned.
-    pub version: SqlVersion,
     /// With functions in place of window ends.
     statement: Statement,
 }
@@ -57,10 +54,7 @@ pub(crate) struct Plans {
 
 /// Reads and resolves SQL. A session's state takes longer to make than a definition to compile, so there is one for all.
 pub(crate) struct Planner {
-    /// The session of the [selected](Self::select) SQL version.
     state: SessionState,
-    /// The session of the other version, once it has been selected.
-    other: Option<SessionState>,
     catalog: Arc<MemoryCatalogProvider>,
     /// Tables that the catalog has.
     schemas: HashMap<String, (SchemaRef, Annotations)>,
@@ -74,76 +68,22 @@ impl std::fmt::Debug for Planner {
 }
 
 impl Planner {
-    /// A planner with the dialect, the functions and the SQL version of a session.
+    /// A planner with the dialect and the functions of a session.
     pub fn new(session: &SessionContext) -> Self {
         let catalog = Arc::new(MemoryCatalogProvider::new());
         let pruning = Optimizer::with_rules(vec![Arc::new(PruneColumns)]);
-        Self { state: compiler_state(session, &catalog), other: None, catalog, schemas: HashMap::new(), pruning }
+        Self { state: compiler_state(session, &catalog), catalog, schemas: HashMap::new(), pruning }
     }
 
     /// A planner on the same tables for which the time of a run is an input, and `sql` in the form that it reads.
     pub fn with_clock(&self, sql: &str) -> (String, Self) {
         let (sql, state) = delta::with_clock(sql, &self.state);
-        (sql, Self { state, other: None, catalog: self.catalog.clone(), schemas: HashMap::new(), pruning: self.pruning.clone() })
+        (sql, Self { state, catalog: self.catalog.clone(), schemas: HashMap::new(), pruning: self.pruning.clone() })
     }
 
-    /// Reads and plans under `version` from now on. Both versions see the same tables.
-    ///
-    /// # Errors
-    /// `Internal` if no session of that version can be made.
-    pub fn select(&mut self, version: SqlVersion) -> Result<()> {
-        if self.version() == version {
-            return Ok(());
-        }
-        let state = match self.other.take() {
-            Some(state) => state,
-            None => {
-                let factory = self.state.config().get_extension::<SessionFactory>();
-                let factory = factory.ok_or_else(|| Error::internal(format!("the compiler has no session of SQL version {version}")))?;
-                compiler_state(&(factory.0)(version)?, &self.catalog)
-            }
-        };
-        self.other = Some(std::mem::replace(&mut self.state, state));
-        Ok(())
-    }
-
-    /// The session of the selected version.
+    /// Its session.
     pub fn session(&self) -> &SessionState {
         &self.state
-    }
-
-    fn version(&self) -> SqlVersion {
-        SqlVersion::of(self.state.config_options())
-    }
-
-    /// The constructs of a query that version 2 evaluates differently from version 1. It selects version 1.
-    ///
-    /// # Errors
-    /// As [`Self::read`] and [`Self::plan`], under version 1.
-    pub fn corrections(&mut self, sql: &str, windowed: bool) -> Result<BTreeSet<&'static str>> {
-        self.select(SqlVersion::V1)?;
-        let parsed = self.read(sql, windowed)?;
-        let plan = self.plan(&parsed)?.analyzed;
-        let mut found = sql_dialect::corrections(&plan);
-        if let Statement::Statement(written) = parse_as_written(&self.state, &parsed.sql)? {
-            found.extend(sql_dialect::written_corrections(&written));
-        }
-        // The planner of version 1 removes the sorts of subqueries, so only a second plan shows them.
-        self.state.config_mut().options_mut().sql_parser.enable_subquery_sort_elimination = false;
-        let with_sorts = self.planned(&parsed);
-        self.state.config_mut().options_mut().sql_parser.enable_subquery_sort_elimination = true;
-        found.extend(with_sorts.ok().and_then(|with_sorts| sql_dialect::order_correction(&plan, &with_sorts)));
-        found.extend(sql_dialect::syntax_corrections(&parsed.sql, self.state.config_options().sql_parser.recursion_limit.get()));
-        Ok(found)
-    }
-
-    /// The constructs of a query that release 0.2.0 evaluated wrongly. Version 1 has none, because its plans never change.
-    ///
-    /// # Errors
-    /// As [`Self::plan`].
-    pub fn repairs(&self, parsed: &ParsedSql) -> Result<BTreeSet<&'static str>> {
-        let found = sql_dialect::resolve::repairs(&self.state, &with_functions(&parsed.sql)).now_or_never();
-        found.ok_or_else(|| Error::internal("resolving against schemas alone waited for something"))?
     }
 
     /// Lets SQL read a table, or read it as it is now.
@@ -177,9 +117,7 @@ impl Planner {
     /// # Errors
     /// A sentence: it is not one SELECT, or reads what has no `dataset.name`.
     pub fn read(&self, sql: &str, windowed: bool) -> Result<ParsedSql> {
-        let sql = sql.trim().trim_end_matches(';').trim_end();
-        // A table of version 1 without windows runs with a semicolon before a comment, and its stored text must not change.
-        let sql = if self.version().is_v1() && !windowed { sql } else { without_semicolon(sql) };
+        let sql = without_semicolon(sql.trim().trim_end_matches(';').trim_end());
         let sql = without_clocks(sql, if windowed { WINDOW_END } else { RUN_TIME });
         let (uses_window, uses_run_time) = check_placeholders(&sql, windowed)?;
         let statement = parse(&self.state, &with_functions(&sql))?;
@@ -193,7 +131,7 @@ impl Planner {
                 _ => return Err(Error::invalid(format!("table '{reference}': write dataset.name"))),
             }
         }
-        Ok(ParsedSql { sql, reads, uses_window, uses_run_time, version: self.version(), statement })
+        Ok(ParsedSql { sql, reads, uses_window, uses_run_time, statement })
     }
 
     /// Resolves SQL against the schemas of the tables that are [registered](Self::register).
@@ -224,7 +162,7 @@ impl Planner {
         self.state.analyzer().execute_and_check(plan, self.state.config_options(), |_, _| {}).map_err(|e| refusal(&e))
     }
 
-    /// The constructs of a version 2 query whose values can differ from PostgreSQL's.
+    /// The constructs of a query whose values can differ from PostgreSQL's.
     ///
     /// # Errors
     /// As [`Self::plan`].

@@ -2,26 +2,89 @@
 //!
 //! Nodes and expressions come in pre-order. Each has its kind, its own attributes and the number of its children. Every item is preceded
 //! by its length. A column is its position among those of the node's inputs.
+//!
+//! Deployed definitions hold the hash of this encoding, so it must not change. The rare attributes go into a second one, the *details*.
 
 use datafusion::arrow::row::{RowConverter, SortField};
 use datafusion::common::tree_node::TreeNodeRecursion::Continue;
 use datafusion::common::{Result, ScalarValue};
-use datafusion::logical_expr::{Expr, LogicalPlan, SortExpr};
+use datafusion::datasource::source_as_provider;
+use datafusion::logical_expr::{Distinct, Expr, GroupingSet, LogicalPlan, SortExpr};
 use sha2::{Digest, Sha256};
 use sql_dialect::plan_traversal::{PlanNode, TreeNode};
+use std::collections::BTreeMap;
 
 struct Encoder(Sha256);
 
-/// The hash of a plan and of encoded settings.
-pub(super) fn hash(plan: &LogicalPlan, settings: &[u8]) -> Result<String> {
-    let mut encoder = Encoder(Sha256::new());
+#[derive(PartialEq)]
+pub(super) struct Hashes {
+    pub structure: String,
+    /// Of the structure and the details.
+    pub complete: String,
+}
+
+/// The hashes of a plan and of encoded settings.
+pub(super) fn hashes(plan: &LogicalPlan, settings: &[u8]) -> Result<Hashes> {
+    let (mut encoder, mut details) = (Encoder(Sha256::new()), Encoder(Sha256::new()));
     encoder.put(settings);
     plan.schema().fields().iter().for_each(|field| encoder.put(field.name()));
     plan.apply_plans(|node| {
         encoder.node(node);
-        node.apply_exprs(|root| root.apply(|expr| encoder.expr(expr, node).map(|()| Continue)))
+        details.put(node_details(node)?);
+        node.apply_exprs(|root| {
+            root.apply(|expr| {
+                details.put(expr_details(expr));
+                encoder.expr(expr, node).map(|()| Continue)
+            })
+        })
     })?;
-    Ok(hex::encode(encoder.0.finalize()))
+    let structure = hex::encode(encoder.0.finalize());
+    details.put(&structure);
+    Ok(Hashes { structure, complete: hex::encode(details.0.finalize()) })
+}
+
+fn node_details(node: &LogicalPlan) -> Result<String> {
+    Ok(match node {
+        // The arguments of a table function are only in its provider.
+        LogicalPlan::TableScan(scan) if scan.table_name.table().ends_with("()") => format!("{:?}", source_as_provider(&scan.source)?),
+        LogicalPlan::TableScan(scan) => format!("{:?}", scan.fetch),
+        LogicalPlan::Join(join) => format!("{:?}", (join.null_equality, join.null_aware)),
+        LogicalPlan::Sort(sort) => format!("{:?}", sort.fetch),
+        LogicalPlan::Distinct(Distinct::On(distinct)) => {
+            let order = Vec::from_iter(distinct.sort_expr.iter().flatten().map(|key| (key.asc, key.nulls_first)));
+            format!("{:?}", (distinct.on_expr.len(), order))
+        }
+        LogicalPlan::Unnest(unnest) => format!("{:?}", (&unnest.list_type_columns, &unnest.struct_type_columns)),
+        LogicalPlan::RecursiveQuery(query) => format!("{:?}", (&query.name, query.is_distinct)),
+        LogicalPlan::EmptyRelation(empty) => empty.produce_one_row.to_string(),
+        // An outer reference finds its column by name.
+        LogicalPlan::SubqueryAlias(subquery) => subquery.alias.to_quoted_string(),
+        LogicalPlan::Extension(_) => node.display().to_string(),
+        _ => String::new(),
+    })
+}
+
+fn expr_details(expr: &Expr) -> String {
+    match expr {
+        Expr::Alias(alias) => alias.name.clone(),
+        Expr::Literal(_, Some(metadata)) => format!("{:?}", metadata.inner()),
+        Expr::Cast(cast) => format!("{:?}", BTreeMap::from_iter(cast.field.metadata())),
+        Expr::TryCast(cast) => format!("{:?}", BTreeMap::from_iter(cast.field.metadata())),
+        Expr::Like(like) | Expr::SimilarTo(like) => format!("{:?}", like.escape_char),
+        Expr::AggregateFunction(call) => format!("{:?}", call.params.null_treatment),
+        Expr::WindowFunction(call) => format!("{:?} {}", call.params.null_treatment, call.params.window_frame),
+        Expr::Exists(test) => test.negated.to_string(),
+        Expr::InSubquery(test) => test.negated.to_string(),
+        Expr::SetComparison(test) => format!("{:?}", (test.op, test.quantifier)),
+        Expr::GroupingSet(GroupingSet::Rollup(_)) => "rollup".into(),
+        Expr::GroupingSet(GroupingSet::Cube(_)) => "cube".into(),
+        Expr::GroupingSet(GroupingSet::GroupingSets(sets)) => format!("{:?}", Vec::from_iter(sets.iter().map(Vec::len))),
+        Expr::Unnest(unnest) => unnest.outer.to_string(),
+        Expr::HigherOrderFunction(call) => call.func.name().into(),
+        Expr::Lambda(lambda) => format!("{:?}", lambda.params),
+        Expr::LambdaVariable(variable) => variable.name.clone(),
+        _ => String::new(),
+    }
 }
 
 impl Encoder {

@@ -11,7 +11,7 @@ mod rules;
 mod update;
 
 pub use part::{Part, interval_micros};
-pub use rules::{MergeColumn, MergeRules, Overflow, Rule};
+pub use rules::{MergeColumn, MergeRules, Rule};
 
 use common::value::Value;
 use common::{Error, Result};
@@ -25,27 +25,27 @@ impl MergeRules {
     ///
     /// # Errors
     /// `InvalidArgument`, naming the column, if a sum overflows.
-    pub fn part(&self, mut rows: Vec<(Option<Value>, Values)>, overflow: Overflow) -> Result<Option<Part>> {
+    pub fn part(&self, mut rows: Vec<(Option<Value>, Values)>) -> Result<Option<Part>> {
         rows.sort_by(|a, b| part::order(a.0.as_ref(), b.0.as_ref()).then_with(|| part::order_all(&a.1, &b.1)));
         let parts = rows.into_iter().map(|(_, row)| Part(self.columns.iter().zip(row).map(|(c, v)| c.rule.begin(v)).collect()));
-        Ok(self.fold(parts, overflow)?.map(Part))
+        Ok(self.fold(parts)?.map(Part))
     }
 
     /// What is published for a key from its parts in window order; `None`: the key is gone.
     ///
     /// # Errors
     /// As [`Self::part`].
-    pub fn fold(&self, parts: impl IntoIterator<Item = Part>, overflow: Overflow) -> Result<Option<Values>> {
+    pub fn fold(&self, parts: impl IntoIterator<Item = Part>) -> Result<Option<Values>> {
         let mut parts = parts.into_iter().map(|part| part.0);
         let Some(first) = parts.next() else { return Ok(None) };
-        parts.try_fold(first, |earlier, later| self.join(earlier, later, overflow)).map(Some)
+        parts.try_fold(first, |earlier, later| self.join(earlier, later)).map(Some)
     }
 
-    fn join(&self, earlier: Values, later: Values, overflow: Overflow) -> Result<Values> {
+    fn join(&self, earlier: Values, later: Values) -> Result<Values> {
         let mut joined = Values::with_capacity(self.columns.len());
         for (MergeColumn { name, rule }, (a, b)) in self.columns.iter().zip(earlier.into_iter().zip(later)) {
             let overflows = |ty| Error::invalid(format!("column '{name}': the sum overflows {ty}: cast the column to a wider type"));
-            joined.push(rule.join(a, b, overflow).map_err(overflows)?);
+            joined.push(rule.join(a, b).map_err(overflows)?);
         }
         Ok(joined)
     }

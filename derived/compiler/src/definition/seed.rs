@@ -1,8 +1,7 @@
 //! Seeds: lookup tables stored in the project as `seeds/*.csv`. An optional YAML file of the same name declares keys and types.
 //!
-//! `sheet` reads the records and infers their types as `stele ingest --create` does. `plain` keeps the types of deployed seeds.
+//! `sheet` reads the records and infers their types as `stele ingest --create` does.
 
-mod plain;
 mod sheet;
 
 use super::file_ending::{CSV, strip_ending};
@@ -79,11 +78,6 @@ impl Seed {
     /// # Errors
     /// What is wrong, with its line.
     pub fn parse(file: &str, text: &str, beside: Option<(&str, &str)>) -> Result<Self, Problem> {
-        Self::parse_for(&[], file, text, beside)
-    }
-
-    /// As [`Self::parse`], for a cluster with these raw tables. The seed may be one of them.
-    pub(crate) fn parse_for(cluster: &[Table], file: &str, text: &str, beside: Option<(&str, &str)>) -> Result<Self, Problem> {
         let declaration: SeedFile = beside.map(|(path, text)| yaml::read(path, text)).transpose()?.unwrap_or_default();
         let said = |key: &str, message: String| match beside {
             Some((path, text)) => Problem::at_key(path, text, key, message),
@@ -99,13 +93,11 @@ impl Seed {
         }
         let key = if declaration.key.is_empty() { vec![sheet.columns[0].clone()] } else { declaration.key.clone() };
         let name = declaration.name.clone().unwrap_or_else(|| default_name(file));
-        let deployed = cluster.iter().map(|table| &table.spec).find(|spec| spec.name == name);
         let mut warnings = sheet.warnings.clone();
-        let readings = cells.readings(&declaration.columns, &key, deployed, &mut warnings);
-        let types: Vec<ValueType> = readings.iter().map(|reading| reading.ty).collect();
+        let types = cells.types(&declaration.columns, &key);
         let spec = spec(name, &declaration, &sheet.columns, &key, &types);
         spec.check().map_err(|e| said("name", warnings.iter().fold(e.message, |message, warning| format!("{message}; {warning}"))))?;
-        let rows = cells.typed(&readings, &mut warnings)?;
+        let rows = cells.typed(&types, &mut warnings)?;
         check_keys(file, &spec.key, &rows)?;
         let rows = rows.into_iter().map(|(_, row)| row).collect();
         Ok(Self { file: file.into(), spec, owner: declaration.owner, tags: declaration.tags, rows, warnings })
@@ -135,14 +127,6 @@ fn spec(name: String, declaration: &SeedFile, columns: &[String], key: &[String]
 
 /// Values by column name.
 type Row = Map<String, Value>;
-
-/// How the fields of a column become values.
-#[derive(Clone, Copy)]
-struct Reading {
-    ty: ValueType,
-    /// Whether [`plain`] converts them. Unlike the file reader, it rounds a long integer to a float.
-    is_plain: bool,
-}
 
 /// A seed's records as text, before they have types.
 struct Cells<'a> {
@@ -177,53 +161,43 @@ impl<'a> Cells<'a> {
         }
     }
 
-    /// The declared type of each column, or else the deployed one if the [`plain`] rules give it, or else the inferred one.
-    fn readings(
-        &self,
-        declared: &[ColumnDeclaration],
-        key: &[String],
-        deployed: Option<&TableSpec>,
-        warnings: &mut Vec<String>,
-    ) -> Vec<Reading> {
+    /// The declared type of each column, or else the inferred one.
+    fn types(&self, declared: &[ColumnDeclaration], key: &[String]) -> Vec<ValueType> {
         let of = |(name, inferred): (&String, &ValueType)| {
-            let cells: Vec<&str> = self.records.iter().map(|record| cell(record, name)).filter(|text| !text.is_empty()).collect();
-            if let Some(ty) = declared.iter().find(|c| c.name == *name).and_then(|c| c.ty) {
-                return Reading { ty, is_plain: self.is_default && cells.iter().all(|text| plain::json(text, ty).is_some()) };
-            }
             let inferred = if key.contains(name) && !inferred.can_be_key() { ValueType::String } else { *inferred };
-            let kept = deployed.and_then(|spec| type_in(spec, name)).filter(|ty| *ty != inferred && *ty == plain::narrowest(&cells));
-            warnings.extend(kept.map(|ty| plain::warning(name, ty, inferred, &cells)));
-            Reading { ty: kept.unwrap_or(inferred), is_plain: kept.is_some() }
+            declared.iter().find(|c| c.name == *name).and_then(|c| c.ty).unwrap_or(inferred)
         };
         self.sheet.columns.iter().zip(&self.sheet.inferred).map(of).collect()
     }
 
     /// Each record's line and values.
-    fn typed(&self, readings: &[Reading], warnings: &mut Vec<String>) -> Result<Vec<(usize, Row)>, Problem> {
-        let types: Vec<ValueType> = readings.iter().map(|reading| if reading.is_plain { ValueType::String } else { reading.ty }).collect();
-        let (records, notes) = self.sheet.read(&types)?;
+    fn typed(&self, types: &[ValueType], warnings: &mut Vec<String>) -> Result<Vec<(usize, Row)>, Problem> {
+        // The file reader would refuse to round a long integer to a float.
+        let is_float = |name: &str, ty: ValueType| {
+            let mut cells = self.records.iter().map(|record| cell(record, name)).filter(|text| !text.is_empty());
+            ty == ValueType::Float64 && self.is_default && cells.all(|text| text.parse().is_ok_and(f64::is_finite))
+        };
+        let read_as = self.sheet.columns.iter().zip(types).map(|(name, ty)| if is_float(name, *ty) { ValueType::String } else { *ty });
+        let (records, notes) = self.sheet.read(&Vec::from_iter(read_as))?;
         warnings.extend(notes);
         let mut rows = Vec::with_capacity(records.len());
         for (line, record) in records {
             let mut record = record.map_err(|why| at_line(self.sheet.file, line, why))?;
-            let entry = |(name, reading): (&String, &Reading)| {
+            let entry = |(name, ty): (&String, &ValueType)| {
                 let value = match record.remove(name)? {
                     Value::String(text) if self.is_default && text.is_empty() => return None,
-                    Value::String(text) if reading.is_plain && reading.ty != ValueType::String => plain::json(text.trim(), reading.ty)?,
-                    Value::Number(number) if reading.ty == ValueType::Float64 => number.as_f64().into(),
+                    Value::String(text) if *ty == ValueType::Float64 => {
+                        text.trim().parse().map_or_else(|_| text.clone().into(), |float: f64| float.into())
+                    }
+                    Value::Number(number) if *ty == ValueType::Float64 => number.as_f64().into(),
                     value => value,
                 };
                 Some((name.clone(), value))
             };
-            rows.push((line, self.sheet.columns.iter().zip(readings).filter_map(entry).collect()));
+            rows.push((line, self.sheet.columns.iter().zip(types).filter_map(entry).collect()));
         }
         Ok(rows)
     }
-}
-
-fn type_in(spec: &TableSpec, name: &str) -> Option<ValueType> {
-    let mut all = spec.key.iter().map(|part| (&part.name, part.ty)).chain(spec.columns.iter().map(|column| (&column.name, column.ty)));
-    all.find(|(column, _)| *column == name).map(|(_, ty)| ty)
 }
 
 /// A field's text. It is empty for null.
@@ -312,30 +286,12 @@ mod tests {
     }
 
     #[test]
-    fn a_deployed_column_keeps_its_type_and_rows_with_a_warning() {
-        for (cells, ty, says) in [
-            (["+4930123456", "+15551234567"], ValueType::Int64, "'+4930123456'"),
-            (["89490200001234567891", "1"], ValueType::Float64, "'89490200001234567891'"),
-            (["008.45", "1"], ValueType::Float64, "'008.45'"),
-            (["9.5", "NA"], ValueType::String, "{v: 'float64'}"),
-            (["t", "f"], ValueType::String, "{v: 'bool'}"),
-        ] {
-            let csv = format!("id,v\n1,{}\n2,{}\n", cells[0], cells[1]);
-            let before = Seed::parse("seeds/c.csv", &csv, Some(("seeds/c.yaml", &format!("columns: {{v: {ty}}}")))).unwrap();
-            let cluster = [Table::create(common::ids::TableId(1), TableKind::Raw, before.spec).unwrap()];
-            let seed = Seed::parse_for(&cluster, "seeds/c.csv", &csv, None).unwrap();
-            assert!(seed.fits(&cluster[0]) && seed.rows == before.rows, "{cells:?}");
-            assert!(seed.warnings.iter().any(|warning| warning.contains(says)), "{:?}", seed.warnings);
-            assert!(!Seed::parse_for(&cluster, "seeds/c.csv", "id,v\n1,2026-01-15\n", None).unwrap().fits(&cluster[0]));
-        }
-    }
-
-    #[test]
     fn read_options_and_declared_types_use_the_reader() {
         let rows = |csv: &str, yaml: &str| {
             serde_json::to_string(&Seed::parse("seeds/c.csv", csv, Some(("seeds/c.yaml", yaml))).unwrap().rows).unwrap()
         };
         assert_eq!(rows("id;n;t\n1;NA;\"\"\n2;7;x\n", "read: {nulls: [NA]}"), r#"[{"id":1,"t":""},{"id":2,"n":7,"t":"x"}]"#);
+        assert_eq!(rows("id,f\n1,89490200001234567891\n", "columns: {f: float64}"), r#"[{"id":1,"f":8.949020000123457e+19}]"#);
         let exact = rows("id,n,p\n1,3.0,12345678901234567890.12\n", "columns: {n: int64, p: 'decimal(22,2)'}");
         assert_eq!(exact, r#"[{"id":1,"n":3,"p":"12345678901234567890.12"}]"#);
     }

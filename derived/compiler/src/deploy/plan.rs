@@ -110,10 +110,7 @@ pub struct Entry {
     /// What its author should know.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// What its SQL version means for its results. An unchanged table can have a note too.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub note: Option<String>,
-    /// Why rows that an earlier release has stored may be wrong, and the command that repairs them.
+    /// Why its deployed definition does not run, and the command that ends the wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repair: Option<String>,
     /// Whether it is a view, for which nothing is computed.
@@ -219,8 +216,7 @@ pub fn plan(compiled: &Compiled, catalog: &Catalog, options: PlanOptions<'_>) ->
     let expiring = frozen::with_shorter_retentions(catalog, specs);
     let mut builder = PlanBuilder { catalog, expiring, options, defined, beside, moved: BTreeSet::new(), base, sample };
     for node in &compiled.nodes {
-        let (note, repair) = (compiled.notes.get(&node.name).cloned(), compiled.repairs.get(&node.name).cloned());
-        let mut entry = Entry { note, repair, ..Entry::of(&node.name, &node.file) };
+        let mut entry = Entry { repair: compiled.repairs.get(&node.name).cloned(), ..Entry::of(&node.name, &node.file) };
         match &node.state {
             NodeState::Compiled(artifact) => builder.place(artifact, &mut entry, &mut plan)?,
             NodeState::Failed(_) => entry.change = Change::Failed,
@@ -251,7 +247,6 @@ impl Entry {
             bytes: 0,
             inputs: Vec::new(),
             warnings: Vec::new(),
-            note: None,
             repair: None,
             view: false,
         }
@@ -398,7 +393,7 @@ impl<'a> PlanBuilder<'a> {
     }
 }
 
-/// Whether a deployed definition is `artifact`, whose encoding is `document`. The analyses of an earlier revision do not count, nor
+/// Whether a deployed definition is `artifact`, whose encoding is `document`. Its format and its own fingerprint do not count, nor
 /// does the [`DevState`] that a promoted definition still has.
 fn is_deployed_as(deployed: &Definition, artifact: &Artifact, document: &str) -> bool {
     if deployed.document == document {
@@ -406,10 +401,8 @@ fn is_deployed_as(deployed: &Definition, artifact: &Artifact, document: &str) ->
     }
     let Ok(mut old) = Artifact::from_document(&deployed.document) else { return false };
     old.trial.take_if(|_| artifact.trial.is_none());
-    match old.is_outdated() {
-        true => old.without_analysis().to_document().ok() == artifact.clone().without_analysis().to_document().ok(),
-        false => old.to_document().is_ok_and(|old| old == document),
-    }
+    let old = Artifact { format: artifact.format, compiled_fingerprint: artifact.compiled_fingerprint.clone(), ..old };
+    old.to_document().is_ok_and(|old| old == document)
 }
 
 /// How a table of another form differs: it only gets more columns, or more than that.

@@ -90,7 +90,7 @@ impl<'a> TableClock<'a> {
         !self.is_undecided() && self.times().unwrap_or_default().age_rules != self.age_rules()
     }
 
-    /// Whether the table may hold results of expired rows from release 0.3.0. It keeps them until its definition sets `expired`.
+    /// Whether the table has no time cursors, and so may hold results of expired rows. It keeps them until its definition sets `expired`.
     #[must_use]
     pub fn is_undecided(&self) -> bool {
         self.published.is_some()

@@ -1,6 +1,6 @@
 //! What one table may expect of its inputs.
 
-use super::{AtCut, Facts, Loads, PlannedRun, TableState, stretch};
+use super::{AtCut, Facts, Loads, TableState, stretch};
 use crate::artifact::{Artifact, Input, OutputWindow};
 use crate::definition::Expired;
 use crate::definition::{Need, OnChange};
@@ -91,10 +91,7 @@ impl Inputs<'_> {
 
     /// Windows that do not run before an ancestor has, by the name of the input through which it comes.
     pub fn waiting(&self, published: &RefreshState) -> Vec<(&str, RangeSet)> {
-        let waiting = |input: &Input, state: &TableState| {
-            let all = self.kept_waiting(input, &state.unsettled, published);
-            if self.facts.lacks_cuts && state.held.is_empty() { all.subtract(&published.windows.subtract(&published.forced)) } else { all }
-        };
+        let waiting = |input: &Input, state: &TableState| self.kept_waiting(input, &state.unsettled, published);
         self.artifact.inputs.iter().filter_map(|input| Some((input.name.as_str(), waiting(input, self.state(&input.name)?)))).collect()
     }
 
@@ -105,18 +102,6 @@ impl Inputs<'_> {
         match input.on_change {
             OnChange::Ignore => reading.subtract(&published.windows.subtract(&published.forced)),
             OnChange::Exact => reading,
-        }
-    }
-
-    /// Has these runs name the inputs that they do not wait for. With a single input there is nothing that it could be mixed with.
-    pub fn name_mixed(&self, runs: &mut [PlannedRun]) {
-        if self.artifact.inputs.len() < 2 || !self.facts.lacks_cuts {
-            return;
-        }
-        for (input, windows) in self.unsettled() {
-            let meets = |(start, end)| windows.meets(start, end);
-            let reached = runs.iter_mut().filter(|run| meets(run.range.unwrap_or((Micros::MIN, Micros::MAX))));
-            reached.filter(|run| run.mixed_with.iter().all(|name| name != input)).for_each(|run| run.mixed_with.push(input.to_owned()));
         }
     }
 

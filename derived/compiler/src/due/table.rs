@@ -129,7 +129,7 @@ impl TableDecider<'_> {
         if !held_here.is_empty() {
             outdated.insert(self.artifact.name.clone(), held_here);
         }
-        let mut decision = Decision {
+        let decision = Decision {
             table: self.artifact.name.clone(),
             due: walked.due(),
             soon: walked.soon.clone(),
@@ -150,7 +150,6 @@ impl TableDecider<'_> {
             read_until: self.inputs.read_until(),
             ..Decision::default()
         };
-        self.inputs.name_mixed(&mut decision.runs);
         let published = self.published.version.0 > 0;
         let soon = match walked.soon.ranges().first() {
             // Each window may change all later ones.

@@ -83,7 +83,6 @@ impl World {
             last_run: &self.last_run,
             idle: &self.idle,
             cuts: &self.cuts,
-            lacks_cuts: false,
             max_windows: self.max_windows,
         }
     }

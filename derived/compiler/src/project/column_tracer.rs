@@ -4,8 +4,8 @@
 
 use crate::analysis::lineage::ColumnRef;
 use crate::analysis::partitioning::carriers;
-use crate::artifact::{Artifact, OutputColumn, Review, Strategy};
-use crate::compile::{NewSession, Planner, review};
+use crate::artifact::{Artifact, OutputColumn, Strategy};
+use crate::compile::{NewSession, Planner};
 use common::Result;
 use common::schema::Table;
 use datafusion::logical_expr::LogicalPlan;
@@ -23,18 +23,12 @@ impl ColumnTracer {
         Ok(Self(Planner::new(&new_session()?)))
     }
 
-    /// Completes the lineage of an artifact of an earlier release, and finds its defects. See [`Self::carriers`] for `inputs`.
-    pub fn review(&mut self, artifact: &Artifact, inputs: &[Table]) -> Review {
-        review(&mut self.0, artifact, inputs)
-    }
-
     /// For each source, the column of `artifact` by which a condition on it can filter the rows. `inputs` have the names that
     /// the SQL uses. The thread needs a stack of [`sql_dialect::parse::STACK_BYTES`].
     ///
     /// # Errors
     /// `InvalidArgument` if the SQL does not resolve against `inputs`.
     pub fn carriers(&mut self, artifact: &Artifact, inputs: &[Table], sources: &[ColumnRef]) -> Result<Vec<Option<String>>> {
-        self.0.select(artifact.sql_version)?;
         inputs.iter().try_for_each(|table| self.0.register(table))?;
         let plan = self.0.plan(&self.0.read(&artifact.sql, artifact.window.is_some())?)?.analyzed;
         Ok(sources.iter().map(|source| Self::carrier(artifact, inputs, &plan, source)).collect())

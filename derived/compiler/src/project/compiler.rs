@@ -2,17 +2,17 @@
 //!
 //! A draft (a definition that is read, rendered and parsed) stays as long as its texts, the settings and the macros. An
 //! artifact stays as long as its draft and what its inputs look like from outside ([`InputTable`]). So an edit that keeps a
-//! table's output schema compiles one table. Both are cached for each SQL version that a definition has needed.
+//! table's output schema compiles one table.
 
+use super::deployed::{Deployed, Resolved};
 use super::draft::sql_file;
 use super::files::Project;
 use super::graph::Graph;
 use super::nodes::{Compiled, Node, NodeState, Outline};
-use super::sql_versions::{self, Deployed, Resolved, Versions};
 use super::{foreign, opt_out, subject, views};
 use crate::analysis::graph::cycle;
 use crate::artifact::Artifact;
-use crate::compile::{Draft, InputTable, NewSession, Planner, check_targets, keeps_rows, review, tests_unpublished_column};
+use crate::compile::{Draft, InputTable, NewSession, Planner, check_targets, keeps_rows, tests_unpublished_column};
 use crate::definition::problem::Problem;
 use crate::definition::template::{Renderer, Templates};
 use crate::definition::{Defaults, Definition, check_exports, with_deployed_columns};
@@ -21,7 +21,6 @@ use common::Result as CommonResult;
 use common::ids::TableId;
 use common::schema::{Table, TableKind};
 use protocol::catalog::Catalog;
-use sql_dialect::SqlVersion;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -33,9 +32,9 @@ pub struct Compiler {
     /// The defaults that the drafts were made with.
     defaults: Defaults,
     /// By file.
-    drafts: HashMap<(String, SqlVersion), CachedDraft>,
+    drafts: HashMap<String, CachedDraft>,
     /// By table.
-    done: HashMap<(String, SqlVersion), CachedArtifact>,
+    done: HashMap<String, CachedArtifact>,
     deployed: Arc<Deployed>,
     /// The tables whose deployed, embedded tests would close a cycle in this compilation.
     cyclic: BTreeSet<String>,
@@ -62,30 +61,6 @@ struct CachedArtifact {
     result: Result<Resolved, Problem>,
 }
 
-/// One definition whose inputs are all known, for compilation under either SQL version.
-struct Candidate<'a> {
-    compiler: &'a mut Compiler,
-    project: &'a Project,
-    graph: &'a Graph,
-    draft: &'a Draft,
-}
-
-impl Versions for Candidate<'_> {
-    fn compile(&mut self, version: SqlVersion) -> Result<Resolved, Problem> {
-        let draft = self.compiler.draft_in(version, self.project, &self.draft.file, &self.draft.yaml)?;
-        let key = (draft.definition.name.clone(), version);
-        let before = self.compiler.done.remove(&key);
-        let done = self.compiler.one(draft, self.graph, before);
-        let result = done.result.clone();
-        self.compiler.done.insert(key, done);
-        result
-    }
-
-    fn corrections(&mut self, sql: &str) -> BTreeSet<&'static str> {
-        self.compiler.planner.corrections(sql, self.draft.definition.window.is_some()).unwrap_or_default()
-    }
-}
-
 impl Compiler {
     /// A compiler with the dialect and functions of these sessions.
     ///
@@ -106,7 +81,7 @@ impl Compiler {
         })
     }
 
-    /// Sets the deployed definitions from which the next compilations infer SQL versions.
+    /// Sets the deployed definitions against which the next compilations run.
     pub fn set_deployed(&mut self, deployed: Deployed) {
         self.deployed = Arc::new(deployed);
     }
@@ -125,14 +100,7 @@ impl Compiler {
         let declared: Option<Vec<_>> =
             new.inputs.iter().map(|input| project.table(&input.name, &[]).or_else(|| of_catalog(&input.name))).collect();
         let (Some(deployed), Some(declared)) = (deployed, declared) else { return false };
-        let reviewed = review(&mut self.planner, old, &deployed);
-        let same_semantics = old.sql_version == new.sql_version
-            || self.planner.corrections(&old.sql, old.window.is_some()).is_ok_and(|corrections| corrections.is_empty());
-        let old = if old.is_outdated() { &reviewed.artifact } else { old };
-        reviewed.defects.is_empty()
-            && same_semantics
-            && self.planner.select(new.sql_version).is_ok()
-            && keeps_rows(&mut self.planner, (old, &deployed), (new, &declared))
+        !old.is_outdated() && keeps_rows(&mut self.planner, (old, &deployed), (new, &declared))
     }
 
     /// Compiles all definitions of a project. `cluster`: raw tables that exist; the project's own sources win over them.
@@ -163,7 +131,7 @@ impl Compiler {
                 }
             });
         }
-        for (_, text, seed) in project.seeds(cluster) {
+        for (_, text, seed) in project.seeds() {
             problems.extend(match seed {
                 Ok(seed) => graph.add_seed(seed),
                 Err(problem) => {
@@ -175,7 +143,7 @@ impl Compiler {
         graph.add_cluster(cluster);
         problems.extend(opt_out::check_sources(&mut graph));
         self.add_drafts(project, &mut graph);
-        let (mut nodes, notes) = self.nodes(project, &mut graph);
+        let mut nodes = self.nodes(&mut graph);
         self.check_references(&mut nodes, &mut graph);
         let (rollups, mut nodes) = split_off_rollups(nodes, &graph);
         foreign::assign_origins(&mut nodes, &mut graph, project.origin().as_ref());
@@ -194,7 +162,6 @@ impl Compiler {
             foreign: graph.foreign,
             origin: project.origin(),
             outlines,
-            notes,
             repairs,
             exports,
         };
@@ -205,24 +172,24 @@ impl Compiler {
     /// Adds the project's definitions to the graph, and the roll-ups of its metrics tables.
     fn add_drafts(&mut self, project: &Project, graph: &mut Graph) {
         let rollups: BTreeMap<_, _> = graph.known.values().flat_map(|input| rollup::definitions(&input.table.spec)).collect();
-        self.drafts.retain(|(path, _), _| project.file(path).is_some() || rollups.contains_key(path));
+        self.drafts.retain(|path, _| project.file(path).is_some() || rollups.contains_key(path));
         self.cyclic.clear();
         for (path, text) in project.definitions() {
-            let draft = self.any_draft(project, path, text);
+            let draft = self.draft(project, path, text);
             graph.add(path, text, draft.and_then(|draft| rollup::check_unmarked(path, text, &draft.definition).map(|()| draft)));
         }
         for (path, text) in &rollups {
-            graph.add(path, text, self.any_draft(project, path, text));
+            graph.add(path, text, self.draft(project, path, text));
         }
         while let views @ [_, ..] = foreign::add_inputs(graph, &self.deployed, project.origin().as_ref()).as_slice() {
             for (path, text) in views {
-                graph.add(path, text, self.any_draft(project, path, text));
+                graph.add(path, text, self.draft(project, path, text));
             }
         }
         while let Some(draft) = embedded_on_cycle(graph).find(|draft| !self.cyclic.contains(&draft.definition.name)) {
             self.cyclic.insert(draft.definition.name.clone());
             graph.drafts.remove(&draft.definition.name);
-            graph.add(&draft.file, &draft.yaml, self.any_draft(project, &draft.file, &draft.yaml));
+            graph.add(&draft.file, &draft.yaml, self.draft(project, &draft.file, &draft.yaml));
         }
     }
 
@@ -252,31 +219,15 @@ impl Compiler {
     }
 
     fn outline(&self, file: &str) -> Option<Outline> {
-        let Draft { definition, parsed, .. } = self.drafts.get(&(file.to_owned(), SqlVersion::V2))?.draft.as_deref().ok()?;
+        let Draft { definition, parsed, .. } = self.drafts.get(file)?.draft.as_deref().ok()?;
         Some(Outline { owner: definition.owner.clone(), tags: definition.tags.clone(), inputs: parsed.reads.iter().cloned().collect() })
     }
 
-    /// A draft that gives the definition its place in the graph. Its SQL version is not final.
-    fn any_draft(&mut self, project: &Project, path: &str, yaml: &str) -> Result<Arc<Draft>, Problem> {
-        self.draft_in(SqlVersion::V2, project, path, yaml).or_else(|problem| {
-            let Ok(definition) = crate::definition::parse(path, yaml) else { return Err(problem) };
-            let is_deployed_as_v1 = self.deployed.counterparts(&definition).iter().any(|old| old.sql_version.is_v1());
-            match definition.sql_version.or_else(|| project.sql_version()) {
-                Some(SqlVersion::V1) => self.draft_in(SqlVersion::V1, project, path, yaml),
-                None if is_deployed_as_v1 => self.draft_in(SqlVersion::V1, project, path, yaml).or(Err(problem)),
-                _ => Err(problem),
-            }
-        })
-    }
-
-    /// The draft of a definition under `version`, which the planner keeps selected.
-    fn draft_in(&mut self, version: SqlVersion, project: &Project, path: &str, yaml: &str) -> Result<Arc<Draft>, Problem> {
-        self.planner.select(version).map_err(|e| Problem::in_file(path, e.message))?;
-        let key = (path.to_owned(), version);
-        let before = self.drafts.remove(&key);
+    fn draft(&mut self, project: &Project, path: &str, yaml: &str) -> Result<Arc<Draft>, Problem> {
+        let before = self.drafts.remove(path);
         let drafted = self.drafted(project, path, yaml, before);
         let draft = drafted.draft.clone();
-        self.drafts.insert(key, drafted);
+        self.drafts.insert(path.to_owned(), drafted);
         draft
     }
 
@@ -300,12 +251,10 @@ impl Compiler {
         CachedDraft { yaml: yaml.to_owned(), sql, draft }
     }
 
-    /// The nodes, and the notes about their SQL versions.
-    fn nodes(&mut self, project: &Project, graph: &mut Graph) -> (Vec<Node>, BTreeMap<String, String>) {
-        self.done.retain(|(name, _), _| graph.drafts.contains_key(name));
+    fn nodes(&mut self, graph: &mut Graph) -> Vec<Node> {
+        self.done.retain(|name, _| graph.drafts.contains_key(name));
         self.resolved = 0;
-        let (deployed, default_version) = (self.deployed.clone(), project.sql_version());
-        let (mut nodes, mut notes) = (Vec::new(), BTreeMap::new());
+        let mut nodes = Vec::new();
         for draft in graph.sorted() {
             let (name, file) = (draft.definition.name.clone(), draft.file.clone());
             if let Some(by) = graph.blockers(&draft) {
@@ -316,22 +265,20 @@ impl Compiler {
                 graph.fail(name, &file, problem);
                 continue;
             }
-            let (requested, counterparts) = (draft.definition.sql_version.or(default_version), deployed.counterparts(&draft.definition));
-            let mut candidate = Candidate { compiler: &mut *self, project, graph: &*graph, draft: &draft };
-            let selected = sql_versions::select(&draft.parsed.sql, requested, counterparts, &mut candidate);
-            match selected.and_then(|found| opt_out::check_purpose(&draft, &found.0.artifact, graph).map(|()| found)) {
-                Ok((Resolved { artifact, table, .. }, note)) => {
+            let before = self.done.remove(&name);
+            let done = self.one(draft.clone(), graph, before);
+            let resolved = done.result.clone().and_then(|resolved| resolved.keeping_rows(self.deployed.counterparts(&draft.definition)));
+            self.done.insert(name.clone(), done);
+            match resolved.and_then(|found| opt_out::check_purpose(&draft, &found.artifact, graph).map(|()| found)) {
+                Ok(Resolved { artifact, table }) => {
                     graph.known.insert(name.clone(), table);
-                    let note =
-                        note.into_iter().chain(deployed.missed_edit_note(&name)).reduce(|first, second| format!("{first}; {second}"));
-                    notes.extend(note.map(|note| (name.clone(), note)));
                     nodes.push(Node { name, file, state: NodeState::Compiled(artifact) });
                 }
                 Err(problem) => graph.fail(name, &file, problem),
             }
         }
         nodes.append(&mut graph.failed);
-        (nodes, notes)
+        nodes
     }
 
     fn register(&mut self, known: &InputTable) -> Result<(), Problem> {
@@ -353,13 +300,7 @@ impl Compiler {
         }
         self.resolved += 1;
         let registered = inputs.iter().try_for_each(|k| self.register(k));
-        let result = registered.and_then(|()| self.resolve(&draft, &views, graph)).and_then(|(artifact, table)| {
-            let corrections = match artifact.sql_version {
-                SqlVersion::V1 => self.planner.corrections(&artifact.sql, artifact.window.is_some()),
-                SqlVersion::V2 => Ok(BTreeSet::new()),
-            };
-            Ok(Resolved { artifact, table, corrections: corrections.map_err(|e| Problem::in_file(&draft.file, e.message))? })
-        });
+        let result = registered.and_then(|()| self.resolve(&draft, &views, graph)).map(|(artifact, table)| Resolved { artifact, table });
         CachedArtifact { draft, views, inputs, result }
     }
 

@@ -6,9 +6,8 @@ use super::nodes::Compiled;
 use crate::compile::{NewSession, Planner};
 use common::Result;
 use common::schema::Table;
-use sql_dialect::SqlVersion;
 
-/// The warnings for the definitions of SQL version 2, in order of files, without those of rules that the project turns off.
+/// The warnings for the definitions, in order of files, without those of rules that the project turns off.
 ///
 /// It plans each definition again, so that other commands do not pay for it. `cluster` has the raw tables that were used to compile.
 ///
@@ -17,9 +16,8 @@ use sql_dialect::SqlVersion;
 pub fn deviations(project: &Project, compiled: &Compiled, cluster: &[Table], new_session: NewSession<'_>) -> Result<Vec<Finding>> {
     let off = project.lint_off().unwrap_or_default();
     let mut planner = Planner::new(&new_session()?);
-    planner.select(SqlVersion::V2)?;
     let mut found = Vec::new();
-    for artifact in compiled.artifacts().filter(|artifact| !artifact.sql_version.is_v1()) {
+    for artifact in compiled.artifacts() {
         let parsed = planner.read(&artifact.sql, artifact.window.is_some())?;
         for table in parsed.reads.iter().filter_map(|name| compiled.table(name, cluster)) {
             planner.register(&table)?;
@@ -62,12 +60,5 @@ mod tests {
     #[test]
     fn a_rule_can_be_turned_off() {
         assert!(warnings(&[("derived/x.yaml", PADDED), ("stele.yaml", "lint: {off: [char-padding]}")]).is_empty());
-    }
-
-    #[test]
-    fn version_1_is_not_checked() {
-        let hex = "name: a.x\nkey: {partition: [user_id]}\nsql: select user_id, to_hex(cents::int) as h from raw.events\n";
-        assert_eq!(warnings(&[("derived/x.yaml", hex)]), ["derived/x.yaml integer-hex"]);
-        assert!(warnings(&[("derived/x.yaml", hex), ("stele.yaml", "sql_version: 1")]).is_empty());
     }
 }

@@ -21,6 +21,7 @@ impl Project {
         let (is_literal, no_defaults) = (definition::sql_object::is_literal(file), Defaults::default());
         let defaults = if is_literal { &no_defaults } else { defaults };
         let mut definition = definition::apply_defaults(definition::parse(file, yaml)?, defaults, file, yaml)?;
+        super::files::check_sql_version(definition.sql_version, file, yaml)?;
         let (sql_file, lines_before, source) = match sql_file(file, &definition.sql) {
             Some(path) => {
                 let text = self.file(&path).ok_or_else(|| Problem::at_key(file, yaml, "sql", format!("sql: there is no file '{path}'")))?;
@@ -32,22 +33,11 @@ impl Project {
         let wrong = |e: common::Error| sql_problem(&sql_file, yaml, file, lines_before, &e.message);
         let mut parsed = planner.read(&rendered, definition.window.is_some()).map_err(wrong)?;
         if let Some(zone) = &definition.time_zone {
-            if parsed.version.is_v1() {
-                return Err(Problem::at_key(file, yaml, "time_zone", "time_zone: it needs `sql_version: 2`"));
-            }
             parsed = planner.read(&sql_dialect::time_zone::in_zone(&parsed.sql, zone), false).map_err(wrong)?;
         }
-        if let Some(name) = &definition.unique_index {
-            let is_free = definition.key.unique.is_empty() && matches!(definition.strategy, definition::StrategySpec::Replace);
-            let problem = || {
-                Problem::at_key(file, yaml, "unique_index", "unique_index: name one of `indexes`, and remove `key.unique` and `strategy`")
-            };
-            let index = definition.indexes.iter().find(|index| is_free && index.name == *name).ok_or_else(problem)?;
-            definition.key.unique = index.columns.clone();
-        }
-        if let Some(scd2) = definition.scd2().cloned() {
+        derive_key(&mut definition, file, yaml)?;
+        if let Some(scd2) = definition.scd2() {
             parsed = planner.read(&scd2.with_validity_columns(&parsed.sql), false).map_err(wrong)?;
-            definition.key = scd2.row_key();
         }
         if definition.is_view() && parsed.reads.contains(&definition.name) {
             return Err(Problem::at_key(file, yaml, "sql", "sql: the view reads itself, which is a cycle: read another table"));
@@ -78,6 +68,21 @@ impl Project {
             views,
         })
     }
+}
+
+/// Sets the key that `unique_index` or the strategy `scd2` implies.
+pub(super) fn derive_key(definition: &mut definition::Definition, file: &str, yaml: &str) -> Result<(), Problem> {
+    if let Some(name) = &definition.unique_index {
+        let is_free = definition.key.unique.is_empty() && matches!(definition.strategy, definition::StrategySpec::Replace);
+        let problem =
+            || Problem::at_key(file, yaml, "unique_index", "unique_index: name one of `indexes`, and remove `key.unique` and `strategy`");
+        let index = definition.indexes.iter().find(|index| is_free && index.name == *name).ok_or_else(problem)?;
+        definition.key.unique = index.columns.clone();
+    }
+    if let Some(key) = definition.scd2().map(definition::Scd2Spec::row_key) {
+        definition.key = key;
+    }
+    Ok(())
 }
 
 /// The path of the file, if `sql` names one.

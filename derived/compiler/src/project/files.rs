@@ -11,7 +11,6 @@ use common::schema::Origin;
 use common::{Error, Result};
 use protocol::environment::{self, PRODUCTION};
 use serde::Deserialize;
-use sql_dialect::SqlVersion;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -71,8 +70,12 @@ struct Settings {
     /// Default `runner` and `resources` of definitions, by folder.
     #[serde(default)]
     defaults: Defaults,
-    /// The default `sql_version` of definitions.
-    sql_version: Option<SqlVersion>,
+    /// Can only be 2.
+    sql_version: Option<u8>,
+}
+
+pub(super) fn check_sql_version(version: Option<u8>, file: &str, yaml: &str) -> Result<(), Problem> {
+    sql_dialect::check_version(version).map_err(|e| Problem::at_key(file, yaml, "sql_version", format!("sql_version: {}", e.message)))
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -178,12 +181,12 @@ impl Project {
         })
     }
 
-    /// Lookup tables, each with its CSV file and the text that may name it. `cluster` has the raw tables that exist.
-    pub fn seeds(&self, cluster: &[common::schema::Table]) -> impl Iterator<Item = (&str, &str, Result<Seed, Problem>)> {
+    /// Lookup tables, each with its CSV file and the text that may name it.
+    pub fn seeds(&self) -> impl Iterator<Item = (&str, &str, Result<Seed, Problem>)> {
         let sheets = self.files().filter(|(path, _)| path.starts_with("seeds/") && has_ending(path, CSV));
         sheets.map(|(path, text)| {
             let beside = self.sibling(path, YAML);
-            (path, beside.map_or("", |(_, text)| text), Seed::parse_for(cluster, path, text, beside))
+            (path, beside.map_or("", |(_, text)| text), Seed::parse(path, text, beside))
         })
     }
 
@@ -206,10 +209,9 @@ impl Project {
     }
 
     fn settings(&self) -> Result<Settings, Problem> {
-        Ok(match self.file(SETTINGS) {
-            Some(text) if !text.trim().is_empty() => yaml::read(SETTINGS, text)?,
-            _ => Settings::default(),
-        })
+        let Some(text) = self.file(SETTINGS).filter(|text| !text.trim().is_empty()) else { return Ok(Settings::default()) };
+        let settings: Settings = yaml::read(SETTINGS, text)?;
+        check_sql_version(settings.sql_version, SETTINGS, text).map(|()| settings)
     }
 
     /// The variables of `stele.yaml`, with those of the project's environment over them.
@@ -251,11 +253,6 @@ impl Project {
         let definitions: Vec<&str> = self.definitions().map(|(path, _)| path).collect();
         defaults.check(SETTINGS, self.file(SETTINGS).unwrap_or_default(), &definitions)?;
         Ok(defaults)
-    }
-
-    /// The `sql_version` of `stele.yaml`. [`Self::variables`] reports an invalid file.
-    pub(super) fn sql_version(&self) -> Option<SqlVersion> {
-        self.settings().ok()?.sql_version
     }
 
     /// Variables and macros.

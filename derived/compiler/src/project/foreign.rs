@@ -1,8 +1,8 @@
 //! Inputs of another origin: lets a definition read the deployed tables and views that SQL or another project manages.
 
+use super::deployed::Deployed;
 use super::graph::Graph;
 use super::nodes::{Node, NodeState};
-use super::sql_versions::Deployed;
 use crate::artifact::Artifact;
 use crate::compile::{InputTable, declared};
 use crate::definition::parse;
@@ -35,21 +35,26 @@ fn purpose(artifact: &Artifact) -> Option<String> {
 fn view_yaml(view: &Artifact) -> String {
     // The macros of its project are not known here.
     let sql = if view.spec.is_from_sql() || !sql_object::has_template_syntax(&view.source) { &view.source } else { &view.sql };
-    let document = json!({ "name": view.name, "kind": "view", "purpose": purpose(view), "sql_version": view.sql_version, "sql": sql });
+    let document = json!({ "name": view.name, "kind": "view", "purpose": purpose(view), "sql": sql });
     document.as_object().map(sql_object::to_yaml).unwrap_or_default()
 }
 
-fn add_table(graph: &mut Graph, artifact: Artifact, deployed: &Deployed) {
-    let Ok(table) = Table::create(TableId(0), TableKind::Derived, artifact.spec.clone()) else { return };
-    let Some(exempt) = exempt_sources(&artifact, graph, deployed) else { return };
-    let input = InputTable {
+/// The table of a deployed definition, as its readers see it.
+pub(super) fn input_table(table: Table, artifact: &Artifact) -> InputTable {
+    InputTable {
         windows: artifact.window.as_ref().filter(|_| table.time_column.is_some()).map(|window| window.windows.clone()),
         table,
         derived: true,
         appended: artifact.driver.is_some(),
         tags: declared(&artifact.name, artifact.columns.iter().map(|column| (column.name.as_str(), column.tags.as_slice()))),
         freshness: artifact.timing.freshness,
-    };
+    }
+}
+
+fn add_table(graph: &mut Graph, artifact: Artifact, deployed: &Deployed) {
+    let Ok(table) = Table::create(TableId(0), TableKind::Derived, artifact.spec.clone()) else { return };
+    let Some(exempt) = exempt_sources(&artifact, graph, deployed) else { return };
+    let input = input_table(table, &artifact);
     graph.exempt.insert(artifact.name.clone(), exempt);
     graph.known.insert(artifact.name.clone(), Arc::new(input));
     graph.foreign.push(Node { name: artifact.name.clone(), file: artifact.file.clone(), state: NodeState::Compiled(Arc::new(artifact)) });

@@ -77,18 +77,14 @@ impl Graph {
     /// Adds raw tables that exist and the project does not declare.
     pub fn add_cluster(&mut self, tables: &[Table]) {
         for table in tables.iter().filter(|t| t.kind == TableKind::Raw) {
-            let known = || {
-                Arc::new(InputTable {
-                    table: table.clone(),
-                    derived: false,
-                    windows: None,
-                    appended: false,
-                    tags: tags_of(&table.name, &table.spec.notes),
-                    freshness: None,
-                })
-            };
-            self.known.entry(table.name.clone()).or_insert_with(known);
+            self.known.entry(table.name.clone()).or_insert_with(|| Arc::new(Self::raw_input(table.clone())));
         }
+    }
+
+    /// A raw table of the cluster, as its readers see it.
+    pub fn raw_input(table: Table) -> InputTable {
+        let tags = tags_of(&table.name, &table.spec.notes);
+        InputTable { table, derived: false, windows: None, appended: false, tags, freshness: None }
     }
 
     /// Adds a definition's draft, or what is wrong with it.

@@ -30,9 +30,7 @@ pub struct Compiled {
     pub unknown: BTreeSet<String>,
     /// What could be read of definitions that do not compile, by file.
     pub outlines: BTreeMap<String, Outline>,
-    /// What a table's SQL version means for its results, by table name. See [`super::Deployed`].
-    pub notes: BTreeMap<String, String>,
-    /// The [notices](crate::artifact::Review::notice) of the deployed tables that need a repair, by table name.
+    /// The [notices](crate::artifact::Artifact::repair_notice) of the outdated deployed tables, by table name.
     pub repairs: BTreeMap<String, String>,
     /// The exports of each table that has some. Only those of [`Self::artifacts`] are valid.
     pub exports: BTreeMap<String, Vec<Connector>>,

@@ -1,9 +1,9 @@
+mod deployed;
 mod models;
 mod placement;
 mod plans;
 mod reach;
 mod refresh;
-mod sql_versions;
 
 use super::*;
 use crate::analysis::bounds::Reach;
@@ -89,9 +89,6 @@ fn subqueries_that_cannot_be_computed_are_refused_before_they_run() {
     with("full join raw.events p on p.cents < e.cents and p.at = o.at").unwrap();
     let listed = "select user_id, at::date as day, device in (select country from raw.users) as x from raw.events";
     one(listed, "").unwrap();
-    assert!(one(listed, "sql_version: 1").unwrap_err().message.contains("write EXISTS"));
-    let below = "select user_id, at::date as day, (select max(o.at) from raw.events o where o.user_id < e.user_id) as x from raw.events e";
-    assert!(one(below, "sql_version: 1").unwrap_err().message.contains("using only ="));
 }
 
 #[test]

@@ -34,7 +34,7 @@ fn collect(draft: &Draft, graph: &Graph, seen: &mut BTreeSet<String>, found: &mu
 /// Inlines `views`, as [`read_by`] returns them, into the SQL of `draft`.
 ///
 /// # Errors
-/// The expansion exceeds a limit, or is invalid under the SQL version of `planner`.
+/// The expansion exceeds a limit, or is invalid.
 pub(super) fn inline(draft: &Draft, views: &[Arc<Draft>], planner: &Planner) -> Result<Draft, Problem> {
     let inlined = rewritten(draft, &|sql| expand(sql, views), planner)?;
     Ok(Draft { views: views.iter().map(|view| view.definition.name.clone()).collect(), ..inlined })

@@ -174,7 +174,6 @@ impl Partial<'_> {
         if !is_safe || params.distinct || !params.order_by.is_empty() {
             return None;
         }
-        // A view can bring in the `sum` of SQL version 1, which overflows differently.
         let sum: &Arc<AggregateUDF> = self.session.aggregate_functions().get("sum")?;
         let (value, is_sum) = (value.clone(), call.func == *sum);
         let function = match (call.func.name(), value.get_type(self.schema).ok()?) {

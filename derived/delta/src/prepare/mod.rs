@@ -24,17 +24,12 @@ use datafusion::common::{Result, TableReference};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{Expr, GroupingSet, LogicalPlan};
 pub(crate) use eager_aggregation::Stream;
-use sql_dialect::SqlVersion;
 use sql_dialect::plan_traversal::PlanNode;
 
 /// A rebuild reads the input of an aggregate once for each grouping set. This is a `CUBE` of four columns.
 const MAX_GROUPING_SETS: usize = 16;
 
 pub(crate) fn prepare(plan: LogicalPlan, session: &SessionState, streams: &[Stream]) -> Result<LogicalPlan> {
-    let version = SqlVersion::of(session.config_options());
-    if version.is_v1() {
-        return Err(Unsupported::new("its SQL version is 1").into());
-    }
     refuse_volatile(&plan)?;
     if crate::clock::only_copies_clock(&plan) {
         return Err(Unsupported::new("it copies now() to its rows, so each run changes all of them").into());
@@ -46,7 +41,7 @@ pub(crate) fn prepare(plan: LogicalPlan, session: &SessionState, streams: &[Stre
     let plan = plan.transform_plans_up(expand_grouping_sets)?.data;
     let plan = plan.transform_plans_up(subqueries::rewrite)?.data;
     let plan = plan.transform_plans_up(clock::isolate)?.data;
-    let plan = sql_dialect::make_sums_exact(plan, version)?;
+    let plan = sql_dialect::make_sums_exact(plan)?;
     let ordered = plan.transform_plans_up(|node| match node {
         LogicalPlan::Aggregate(aggregate) => aggregates::break_ties(aggregate, session).map(Transformed::yes),
         LogicalPlan::Window(window) => windows::break_ties(window).map(Transformed::yes),

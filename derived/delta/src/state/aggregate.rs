@@ -105,10 +105,9 @@ struct ValueChange {
 }
 
 impl<'t> StoredAggregate<'t> {
-    pub fn is_possible(node: &Node, aggregate: &Aggregate, is_basic: bool) -> bool {
-        let is_allowed = |measures: Measures| !is_basic || measures.all.iter().all(|measure| measure.statistic.is_basic());
+    pub fn is_possible(node: &Node, aggregate: &Aggregate) -> bool {
         let mut groups = node.schema.fields().iter().take(aggregate.groups.len());
-        groups.all(|field| Codec::supports(field.data_type())) && Measures::of(&aggregate.logical).is_some_and(is_allowed)
+        groups.all(|field| Codec::supports(field.data_type())) && Measures::of(&aggregate.logical).is_some()
     }
 
     pub fn new(tree: &'t Tree, id: NodeId, aggregate: &'t Aggregate) -> Result<Self> {

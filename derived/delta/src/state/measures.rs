@@ -48,11 +48,6 @@ pub(super) enum Statistic {
 }
 
 impl Statistic {
-    /// See [`crate::Layout::Basic`].
-    pub fn is_basic(&self) -> bool {
-        !matches!(self, Self::First { .. } | Self::IntervalSum(_) | Self::Moments)
-    }
-
     pub fn is_extreme(&self) -> bool {
         matches!(self, Self::Extreme(_) | Self::First { .. })
     }
@@ -118,7 +113,7 @@ impl Measures {
         Some(measures)
     }
 
-    /// A view can bring in functions of SQL version 1. Its `avg` of decimals and its extremes of floats give other results.
+    /// DataFusion's own `avg` of decimals and extremes of floats give other results than the dialect's.
     fn output(&mut self, position: usize, call: &AggregateFunction, argument: &Argument) -> Option<Output> {
         let (function, ty) = (&call.func, &argument.ty);
         let has_set = call.params.distinct && matches!(function.name(), "count" | "sum" | "avg");
@@ -275,7 +270,7 @@ impl Output {
             }
             Self::Mean { sum, count } => divide(Arc::new(sums(sum, count)), columns[count].clone(), ty)?,
             Self::Float { sum, is_mean } => {
-                let finish = |bytes: Option<&[u8]>| Ok(float_sum(bytes)?.finish(is_mean, true)?);
+                let finish = |bytes: Option<&[u8]>| Ok(float_sum(bytes)?.finish(is_mean)?);
                 Arc::new(columns[sum].as_binary::<i64>().iter().map(finish).collect::<Result<Float64Array>>()?)
             }
             Self::Boolean { trues, count, is_and } => {

@@ -43,9 +43,9 @@ use top_k::StoredTopK;
 use values::Codec;
 
 /// Whether [`Store`] evaluates this node. Other aggregates and top-k nodes are recomputed from their inputs.
-pub(crate) fn handles(node: &Node, is_basic: bool) -> bool {
+pub(crate) fn handles(node: &Node) -> bool {
     match &node.operator {
-        Operator::Aggregate(aggregate) => StoredAggregate::is_possible(node, aggregate, is_basic),
+        Operator::Aggregate(aggregate) => StoredAggregate::is_possible(node, aggregate),
         Operator::TopK(top) => StoredTopK::is_possible(node, top),
         _ => false,
     }

@@ -26,7 +26,6 @@ use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use sql_dialect::SqlVersion;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -99,15 +98,11 @@ pub(super) struct Database {
 
 impl Database {
     pub fn new() -> Self {
-        Self::of_version(SqlVersion::V2)
-    }
-
-    pub fn of_version(version: SqlVersion) -> Self {
         let mut config = SessionConfig::new().with_target_partitions(2);
         config.options_mut().sql_parser.dialect = Dialect::PostgreSQL;
         config.options_mut().sql_parser.map_string_types_to_utf8view = false;
         let builder = sql_dialect::parse::with_rules(SessionStateBuilder::new().with_config(config).with_default_features());
-        let (mut session, dataset) = (sql_dialect::install(builder, version).build(), Arc::new(MemorySchemaProvider::new()));
+        let (mut session, dataset) = (sql_dialect::install(builder).build(), Arc::new(MemorySchemaProvider::new()));
         let catalog = MemoryCatalogProvider::new();
         catalog.register_schema("d", dataset.clone()).unwrap();
         session.catalog_list().register_catalog(session.config_options().catalog.default_catalog.clone(), Arc::new(catalog));

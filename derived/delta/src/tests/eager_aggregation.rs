@@ -67,7 +67,7 @@ async fn other_plans_keep_their_stamps() {
         "select n, count(*) from d.hits join generate_series(0, 3) g(n) on n = page group by 1",
     ];
     let cases = by_section.iter().map(String::as_str).chain(others).map(|sql| (sql, Layout::Full));
-    for (sql, layout) in cases.chain([(SECTION_HOURS, Layout::Basic), (SECTION_HOURS, Layout::Groups)]) {
+    for (sql, layout) in cases.chain([(SECTION_HOURS, Layout::Groups)]) {
         let written = database.optimized(sql).await;
         let plan = DeltaPlan::of_streams(&written, &database.session, layout, &database.streams).unwrap();
         assert_eq!(plan.stamp(), DeltaPlan::of(&written, &database.session, layout).unwrap().stamp(), "{sql}\n{plan}");

@@ -5,7 +5,6 @@ use super::histories;
 use super::view::{NO_LIMIT, View};
 use crate::Layout;
 use crate::{Abandoned, Budget, DeltaPlan};
-use sql_dialect::SqlVersion;
 
 #[tokio::test]
 async fn a_query_without_a_delta_rule_has_a_reason() {
@@ -21,8 +20,6 @@ async fn a_query_without_a_delta_rule_has_a_reason() {
         let refusal = DeltaPlan::of(&database.optimized(sql).await, &database.session, Layout::Full).expect_err(sql);
         assert!(refusal.0.contains(reason), "{sql}: {refusal}");
     }
-    let old = Database::of_version(SqlVersion::V1);
-    assert_eq!(DeltaPlan::of(&old.optimized("select 1").await, &old.session, Layout::Full).unwrap_err().0, "its SQL version is 1");
 }
 
 #[tokio::test]

@@ -299,7 +299,7 @@ async fn plan_once(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOption
     let variables_of = options.variables_of.as_ref().unwrap_or(&options.environment);
     let (caller, mut project) = (sql.caller().clone(), project(&options.files, variables_of));
     caller.require_in(Right::Deploy, &options.environment)?;
-    let (deployed, tables) = (deployed(sql, &options.environment).await?, raw_tables(cluster, &caller));
+    let (deployed, tables) = (deployed(sql, &options.environment), raw_tables(cluster, &caller));
     let compiled = compile_with(sql, project.clone(), tables.clone(), deployed.clone()).await?;
     DeployRights { caller: &caller, catalog: &cluster.catalog() }.check_project(&compiled, &options.environment)?;
     let apart = match options.environment.as_str() {
@@ -416,20 +416,20 @@ pub(crate) fn project(files: &BTreeMap<String, String>, environment: &str) -> Pr
 /// # Errors
 /// `Internal` if no session can be set up.
 pub(crate) async fn compile(cluster: &Arc<Cluster>, sql: &Arc<Sql>, project: Project, environment: &str) -> Result<Compiled> {
-    let deployed = deployed(sql, environment).await?;
+    let deployed = deployed(sql, environment);
     compile_with(sql, project, raw_tables(cluster, sql.caller()), deployed).await
 }
 
 /// The deployed definitions. Errors can quote the columns of an input and the SQL of a view, so the caller must see those.
-async fn deployed(sql: &Sql, environment: &str) -> Result<Deployed> {
-    reviewed_for_caller(sql, Deployed::of(&sql.cluster().catalog(), environment)).await
+fn deployed(sql: &Sql, environment: &str) -> Deployed {
+    visible_to_caller(sql, Deployed::of(&sql.cluster().catalog(), environment))
 }
 
-pub(super) async fn reviewed_for_caller(sql: &Sql, deployed: Deployed) -> Result<Deployed> {
-    let (mut deployed, caller, catalog) = (runner::detect::review::reviewed(sql, deployed).await?, sql.caller(), sql.cluster().catalog());
+pub(super) fn visible_to_caller(sql: &Sql, mut deployed: Deployed) -> Deployed {
+    let (caller, catalog) = (sql.caller(), sql.cluster().catalog());
     let is_readable = |table: &Arc<Table>| caller.read(table).is_ok_and(|access| access.is_none_or(|access| !access.hides_columns()));
     deployed.retain_serving(|name| caller.is_admin() || catalog.table(name).is_some_and(is_readable));
-    Ok(deployed)
+    deployed
 }
 
 async fn compile_with(sql: &Arc<Sql>, project: Project, tables: Vec<Table>, deployed: Deployed) -> Result<Compiled> {
@@ -467,7 +467,6 @@ fn findings(plan: &Plan) -> Vec<Finding> {
         },
         inputs: e.inputs.clone(),
         warnings: e.warnings.clone(),
-        note: e.note.clone(),
     };
     plan.entries.iter().map(finding).collect()
 }

@@ -75,7 +75,6 @@ async fn sample(session: &SessionState, artifact: &Artifact, window: &OutputWind
     let mut starts = BTreeSet::new();
     for (input, time) in artifact.inputs.iter().filter(|i| i.declared).filter_map(|i| Some((&i.name, i.time.as_ref()?))) {
         let at = format!("cast(\"{}\" as timestamp(6))", time.column);
-        // The query means the same in both SQL versions.
         let firsts = format!("select cast(min({at}) as timestamp(6)) from {input} group by date_trunc('hour', {at})");
         for batch in window_plan::run(session, window_plan::plan(session, &firsts).await?).await?.batches {
             let times = batch.column(0).as_primitive::<TimestampMicrosecondType>().iter().flatten().map(Micros);

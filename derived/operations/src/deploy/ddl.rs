@@ -1,7 +1,7 @@
 //! The deployment of a DDL statement. Its changes pass through the compiler, the plan and the checks of rights, as those of an apply do.
 
 use super::access_policy::{Deployment, PolicyPlan};
-use super::apply::{definition, raw_table, reviewed_for_caller};
+use super::apply::{definition, raw_table, visible_to_caller};
 use super::rights::DeployRights;
 use super::{column_changes, readers, related};
 use access_policy::{Right, Tags};
@@ -21,7 +21,6 @@ use protocol::rpc::master::{Command, DdlChange, TableAdminCommand};
 use query::Sql;
 use query::authorization::{Caller, stored_policy};
 use serde::{Deserialize, Serialize};
-use sql_dialect::SqlVersion;
 use sql_dialect::client::SessionZone;
 use sql_dialect::ddl::{Name, Replacement, replace_tables, with_aliases};
 use sql_dialect::resolve::with_explicit_names;
@@ -232,7 +231,7 @@ impl Planner {
     /// A stored query is resolved again at each use, when its tables may have more columns. The compiler reports an invalid one.
     fn explicit(&self, mut query: String, literal_zone: Option<&str>) -> Result<String> {
         // No row is read, so the session gets a read log of its own.
-        let session = self.sql.with_caller(self.caller.clone()).session(SqlVersion::V2, HashMap::new())?;
+        let session = self.sql.with_caller(self.caller.clone()).session(HashMap::new())?;
         if let Some(zone) = literal_zone {
             query = tokio::runtime::Handle::current().block_on(sql_dialect::with_offsets(&session, &query, SessionZone::parse(zone)?));
         }
@@ -244,11 +243,11 @@ impl Planner {
     fn compile(&self, project: &Project) -> Result<Compiled> {
         let catalog = self.sql.cluster().catalog();
         let among = |names: BTreeSet<String>| {
-            let deployed = reviewed_for_caller(&self.sql, Deployed::among(&catalog, "", names.iter()));
+            let deployed = visible_to_caller(&self.sql, Deployed::among(&catalog, "", names.iter()));
             let kept = names.iter().filter(|name| !self.foreseen.contains_key(*name));
             let kept = kept.filter_map(|name| raw_table(&catalog, &self.caller, catalog.table(name)?));
             let tables = Vec::from_iter(kept.chain(self.foreseen.values().cloned()));
-            self.sql.compile(project, &tables, tokio::runtime::Handle::current().block_on(deployed)?)
+            self.sql.compile(project, &tables, deployed)
         };
         let compiled = among(related::tables(project, &catalog))?;
         if compiled.problems().next().is_none() {

@@ -23,9 +23,6 @@ pub struct Finding {
     pub inputs: Vec<String>,
     /// What its author should know.
     pub warnings: Vec<String>,
-    /// What its SQL version means for its results.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub note: Option<String>,
 }
 
 /// The effects of applying a project.

@@ -11,7 +11,7 @@ use datafusion::prelude::{DataFrame, SessionContext};
 use derived::artifact::{Artifact, Query, Strategy};
 use derived::project::{Compiled, NodeState};
 use protocol::catalog::Catalog;
-use query::{BoundView, Sql, SqlVersion, from_datafusion};
+use query::{Sql, from_datafusion};
 use runner::execute::in_memory::{restrictions, rows_in_memory};
 use runner::queries::window_plan;
 use sql_dialect::parse::at_run_time;
@@ -37,12 +37,12 @@ pub struct PreviewOptions {
 }
 
 /// Rows that a definition's SQL gives now, of a merge before they are folded. Tables that it reads are those of the cluster; where the project's definitions of them are
-/// others, they are computed along. The rows come with the SQL version of the definition.
+/// others, they are computed along.
 ///
 /// # Errors
 /// `NotFound` if the project has no such definition, `InvalidArgument` if it is wrong, or for a window that it does not have,
 /// `FailedPrecondition` if it reads a changed table that one query cannot compute.
-pub async fn preview(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &PreviewOptions) -> Result<(SendableRecordBatchStream, SqlVersion)> {
+pub async fn preview(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &PreviewOptions) -> Result<SendableRecordBatchStream> {
     let compiled = compile(cluster, sql, project(&order.files, &order.variables_of), &order.variables_of).await?;
     let artifact = find(&compiled, &order.table)?;
     let session = session(cluster, sql, &compiled, artifact).await?.state();
@@ -60,8 +60,7 @@ pub async fn preview(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &PreviewOpti
     // Tests may ask for more of the SQL than these.
     let columns: Vec<_> = artifact.columns.iter().map(|c| c.name.as_str()).collect();
     let some = all.select_columns(&columns).and_then(|all| all.limit(0, Some(order.limit))).map_err(|e| from_datafusion(&e))?;
-    let batches = some.execute_stream().await.map_err(|e| from_datafusion(&e))?;
-    Ok((batches, artifact.sql_version))
+    some.execute_stream().await.map_err(|e| from_datafusion(&e))
 }
 
 pub(crate) fn find<'a>(compiled: &'a Compiled, name: &str) -> Result<&'a Artifact> {
@@ -110,16 +109,14 @@ pub(crate) async fn session(cluster: &Arc<Cluster>, sql: &Sql, compiled: &Compil
     // Inputs come first.
     let computed: Vec<&Artifact> =
         order.iter().copied().filter(|a| read.contains(a.name.as_str()) && others.contains(a.name.as_str())).collect();
-    let mixes_versions = computed.iter().any(|needed| needed.sql_version != artifact.sql_version);
     for needed in computed {
         add_inputs(&published, compiled, needed, &mut tables).await?;
-        let session = sql.session_with(needed.sql_version, pairs(&tables))?;
+        let session = sql.session_with(pairs(&tables))?;
         let view = as_view(&session, needed, cluster.clock().now()).await?;
-        let table: Arc<dyn TableProvider> = if mixes_versions { Arc::new(BoundView::new(view, session.state())) } else { Arc::new(view) };
-        tables.insert(needed.name.clone(), table);
+        tables.insert(needed.name.clone(), Arc::new(view));
     }
     add_inputs(&published, compiled, artifact, &mut tables).await?;
-    sql.session_with(artifact.sql_version, pairs(&tables))
+    sql.session_with(pairs(&tables))
 }
 
 fn pairs(tables: &BTreeMap<String, Arc<dyn TableProvider>>) -> Vec<(String, Arc<dyn TableProvider>)> {

@@ -80,7 +80,7 @@ pub fn in_memory_run(compiled: &Compiled, cluster: &[Table], artifact: &Artifact
             .map_err(|e| Error::invalid(format!("{}: inputs: table '{name}': {e}", test.file)))?;
         tables.push((Arc::new(table), rows));
     }
-    InMemoryRun::new(artifact.sql_version, &tables).map_err(|e| Error::invalid(format!("{}: inputs: {e}", test.file)))
+    InMemoryRun::new(&tables).map_err(|e| Error::invalid(format!("{}: inputs: {e}", test.file)))
 }
 
 /// Refuses a misspelt column, which a table with undeclared attributes would take for one.

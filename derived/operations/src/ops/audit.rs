@@ -42,6 +42,7 @@ pub async fn audit(cluster: &Arc<Cluster>, sql: &Arc<Sql>, name: &str) -> Result
     let definition = find(cluster, name)?;
     let (artifact, table) =
         (Artifact { name: definition.name.clone(), ..Artifact::from_document(&definition.document)? }, cluster.table(name)?);
+    artifact.check_current(definition.environment())?;
     let version = cluster.catalog().published(table.id).map(|p| p.version).unwrap_or_default();
     let found = stored_rows::failures(sql, &artifact, &table, version).await?;
     let tests: Vec<_> = found.into_iter().map(|(t, f)| AuditedTest { test: t.to_string(), failing: f.rows, keys: f.keys }).collect();

@@ -30,6 +30,7 @@ pub(super) struct Mismatch {
 /// `FailedPrecondition` for a table whose rows need not equal its SQL, and the errors of a run.
 pub(super) async fn mismatch(cluster: &Cluster, runner: &Runner, name: &str) -> Result<Mismatch> {
     let (artifact, catalog, now) = (applied(cluster, name)?, cluster.catalog(), cluster.clock().now());
+    artifact.check_current(protocol::environment::of(name))?;
     let refused = |why: &str| {
         let message = format!("table '{name}' cannot be compared with its SQL, as {why}: verify it without `recompute`");
         Error::refused(message).with_reason(Reason::FeatureNotSupported)

@@ -201,6 +201,7 @@ async fn rebuild(cluster: &Arc<Cluster>, damaged: &Definition, repair: Repair) -
         Some(_) => return Ok(BUILT_ANEW),
     };
     let (mut artifact, is_next) = (Artifact::from_document(&definition.document)?, definition.environment() == NEXT);
+    artifact.check_current(definition.environment())?;
     // Those of one that is being built come from the table that serves.
     artifact.earlier = artifact.earlier.filter(|_| is_next && repair != Repair::DropFrozen);
     let put = PutDefinition {

@@ -21,7 +21,7 @@ pub(crate) async fn plan(sql: &Arc<Sql>, catalog: &Catalog, specs: &[TableSpec])
     let opt_outs = specs.iter().filter_map(|spec| catalog.table(spec.subject.as_ref()?.opt_out.as_ref()?)).map(|table| &table.spec);
     let tables = specs.iter().chain(opt_outs).map(|spec| Table::create(TableId(0), TableKind::Raw, spec.clone()));
     let (tables, sql) = (tables.collect::<Result<Vec<_>>>()?, sql.clone());
-    let deployed = runner::detect::review::deployed(&sql, "").await?;
+    let deployed = derived::project::Deployed::of(&sql.cluster().catalog(), "");
     let compiled = tokio::task::spawn_blocking(move || sql.compile(&Project::default(), &tables, deployed));
     let mut puts = Vec::new();
     for node in compiled.await.map_err(|e| Error::internal(format!("the compilation task failed: {e}")))??.rollups {

@@ -126,7 +126,7 @@ async fn a_restored_row_starts_after_its_deletion_and_follows_later_updates() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_column_that_counts_only_in_some_windows_is_followed() {
     let world = World::new().await;
-    let yaml = "name: test.t\nwindow: {every: day}\ntime_column: at\nmeaning: per_window\nsql_version: 1\nsql: |\n  \
+    let yaml = "name: test.t\nwindow: {every: day}\ntime_column: at\nmeaning: per_window\nsql: |\n  \
         select at, case when {{ window.start }} > '2020-01-01' then n end as n from raw.events e \
         where at >= {{ window.start }} and at < {{ window.end }} and not exists (select 1 from raw.users u where u.user = e.user)\n";
     world.complete_until(24).await;

@@ -1,7 +1,7 @@
 //! Repeated recomputation of one day leaves only run log entries behind. Recomputing several days does not read the days between them.
 
+mod outdated;
 mod prefixes;
-mod upgrades;
 mod window_deltas;
 
 use super::harness::{COUNTS, DEADLINE, World, days, size};

@@ -75,7 +75,7 @@ pub(super) async fn in_memory(sql: &Sql, names: &[&str]) -> SessionContext {
         let rows = MemTable::try_new(Arc::new(schema), vec![rows.collect().await.unwrap()]).unwrap();
         tables.push(((*name).to_owned(), Arc::new(rows) as _));
     }
-    sql.session_with(query::SqlVersion::V2, tables).unwrap()
+    sql.session_with(tables).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

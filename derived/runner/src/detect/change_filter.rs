@@ -38,7 +38,7 @@ impl ChangeFilter {
         if artifact.uses_run_time || artifact.window.as_ref().is_some_and(|window| window.per_window) {
             return Ok(HashMap::new());
         }
-        let session = sql.session(artifact.sql_version, HashMap::new())?;
+        let session = sql.session(HashMap::new())?;
         let plan = session.optimize(&window_plan::plan(&session, &artifact.sql).await?).map_err(|e| from_datafusion(&e))?;
         let mut scans: HashMap<String, (SchemaRef, Vec<Option<Expr>>)> = HashMap::new();
         let walked = plan.apply_plans(|node| {

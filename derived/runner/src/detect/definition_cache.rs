@@ -7,7 +7,7 @@ use common::Result;
 use common::ids::TableId;
 use common::schema::{Table, TableKind};
 use common::time::Micros;
-use derived::artifact::{Artifact, Input, Review};
+use derived::artifact::{Artifact, Input};
 use protocol::catalog::{Catalog, Definition, changed_keys};
 use protocol::environment::{self, NEXT};
 use query::Sql;
@@ -58,8 +58,9 @@ impl CompiledDefinition {
         self.artifact.window.as_ref().is_some_and(|window| window.start.is_none())
     }
 
-    async fn of(sql: &Sql, catalog: &Catalog, definition: &Definition, review: Option<&Review>) -> Result<Self> {
-        let written = review.map_or_else(|| Artifact::from_document(&definition.document), |review| Ok(review.artifact.clone()))?;
+    async fn of(sql: &Sql, catalog: &Catalog, definition: &Definition) -> Result<Self> {
+        let written = Artifact::from_document(&definition.document)?;
+        written.check_current(definition.environment())?;
         let find = |input: &str| found_in(catalog, definition.environment(), input);
         let found = written.inputs.iter().map(|i| (i.name.clone(), find(&i.name))).collect();
         let artifact = written.placed(&definition.name, find)?;
@@ -95,7 +96,7 @@ fn columns_said(artifact: &Artifact) -> Option<HashMap<String, Vec<String>>> {
 
 /// The same by a plan of the SQL, which takes far longer.
 async fn columns_planned(sql: &Sql, artifact: &Artifact) -> Result<HashMap<String, Vec<String>>> {
-    let session = sql.session(artifact.sql_version, HashMap::new())?;
+    let session = sql.session(HashMap::new())?;
     let some_window = artifact.window.as_ref().map(|w| (w.windows.floor(Micros(0)), w.windows.next(Micros(0))));
     let Some(query) = artifact.queries(some_window).into_iter().next() else { return Ok(HashMap::new()) };
     let plan = window_plan::plan(&session, &at_run_time(&query.sql, Micros(0))).await?;
@@ -138,7 +139,7 @@ pub struct DefinitionCache {
     pub compiled: BTreeMap<String, Arc<CompiledDefinition>>,
     /// Why the others do not.
     pub broken: BTreeMap<String, String>,
-    /// The [notices](Review::notice) of the tables that need a repair.
+    /// The [notices](Artifact::repair_notice) of the outdated ones among them.
     pub repairs: BTreeMap<String, String>,
     /// The inputs that are polled.
     pub unwindowed: Vec<UnwindowedInput>,
@@ -187,28 +188,22 @@ impl DefinitionCache {
     pub async fn renew(&mut self, sql: &Sql, catalog: &Arc<Catalog>) {
         let mut known = std::mem::take(&mut self.compiled);
         let promoting = catalog.definitions.values().any(|d| d.environment() == NEXT) || catalog.seeds_of(NEXT).next().is_some();
-        self.repairs.retain(|name, _| catalog.definitions.contains_key(name));
-        *self = Self { promoting, repairs: std::mem::take(&mut self.repairs), ..Self::default() };
+        *self = Self { promoting, ..Self::default() };
         for (name, definition) in &catalog.definitions {
             let compiled = match known.remove(name).filter(|c| c.is_of(definition, catalog)) {
                 Some(compiled) => Ok(compiled),
-                None => self.compile(sql, catalog, definition).await.map(Arc::new),
+                None => CompiledDefinition::of(sql, catalog, definition).await.map(Arc::new),
             };
             match compiled {
                 Ok(compiled) => drop(self.compiled.insert(name.clone(), compiled)),
-                Err(e) => drop(self.broken.insert(name.clone(), e.message)),
+                Err(e) => {
+                    let notice = Artifact::from_document(&definition.document).ok().and_then(|a| a.repair_notice(definition.environment()));
+                    self.repairs.extend(notice.map(|notice| (name.clone(), notice)));
+                    self.broken.insert(name.clone(), e.message);
+                }
             }
         }
         self.relate(catalog);
-    }
-
-    async fn compile(&mut self, sql: &Sql, catalog: &Arc<Catalog>, definition: &Definition) -> Result<CompiledDefinition> {
-        let review = super::review::of(sql, catalog, &definition.name).await?;
-        match review.as_ref().and_then(|review| review.notice(definition.environment())) {
-            Some(notice) => self.repairs.insert(definition.name.clone(), notice),
-            None => self.repairs.remove(&definition.name),
-        };
-        CompiledDefinition::of(sql, catalog, definition, review.as_deref()).await
     }
 
     fn relate(&mut self, catalog: &Catalog) {

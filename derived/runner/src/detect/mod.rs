@@ -13,7 +13,6 @@
 //! - [`probe`] evaluates a definition's SQL for those two in a query worker.
 //! - `referenced_tables` watches the tables that data tests read.
 //! - `cursors` persists input cursors when no run does.
-//! - `review` finds the tables in which an earlier release has stored wrong rows.
 
 pub(crate) mod change_filter;
 pub mod change_scan;
@@ -28,5 +27,4 @@ pub(crate) mod min_event_time;
 pub(crate) mod polls;
 pub mod probe;
 pub(crate) mod referenced_tables;
-pub mod review;
 pub(crate) mod targets;

@@ -65,7 +65,7 @@ struct Request {
     fingerprint: String,
     resumed: u64,
     age_rules: u64,
-    /// Setting `expired` keeps the fingerprint, but recomputes a table of release 0.3.0.
+    /// Setting `expired` keeps the fingerprint, but recomputes an undecided table.
     is_undecided: bool,
     /// The inputs that await their snapshot, or a poll.
     unready_inputs: usize,

@@ -175,7 +175,7 @@ impl<'a> Sink<'a> {
     /// `plain` is used unless the table is a merge.
     pub(super) fn of(table: &'a Table, artifact: &'a Artifact, plain: Encoder<'a>) -> Self {
         let Strategy::Merge(rules) = &artifact.strategy else { return Self::Plain(Box::new(plain)) };
-        Self::Parts(PartsEncoder::new(table, artifact, rules), Fold { table, rules, version: artifact.sql_version })
+        Self::Parts(PartsEncoder::new(table, artifact, rules), Fold { table, rules })
     }
 
     /// Each batch is given up as soon as it is taken.

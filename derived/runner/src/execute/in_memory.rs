@@ -24,7 +24,7 @@ use derived::artifact::{Artifact, Query};
 use derived::definition::row_test::RowTest;
 use derived::definition::unit_test::FixtureRow;
 use fixture::{batch, shown_value};
-use query::{SqlVersion, from_datafusion, versioned_session_with};
+use query::{from_datafusion, session_with};
 use serde_json::value::RawValue;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -41,7 +41,7 @@ impl InMemoryRun {
     ///
     /// # Errors
     /// `InvalidArgument`, naming table, row and field.
-    pub fn new(version: SqlVersion, tables: &[(Arc<Table>, &[FixtureRow])]) -> Result<Self> {
+    pub fn new(tables: &[(Arc<Table>, &[FixtureRow])]) -> Result<Self> {
         let mut found = Vec::new();
         for (table, rows) in tables {
             let batch = batch(table, rows).map_err(|e| e.context(format!("table '{}'", table.name)))?;
@@ -49,7 +49,7 @@ impl InMemoryRun {
             found.push((table.name.clone(), Arc::new(memory) as _));
         }
         let names = tables.iter().map(|(table, _)| table.name.clone()).collect();
-        Ok(Self { session: versioned_session_with(version, found)?.state(), names })
+        Ok(Self { session: session_with(found)?.state(), names })
     }
 
     /// The rows that a definition's table would show once its windows in a range (`None`: all there is) are published and

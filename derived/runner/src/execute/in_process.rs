@@ -43,7 +43,7 @@ pub async fn difference(base: &TargetSnapshot<'_>, work: &RunSpec, computed: Com
                     work.table.name
                 )));
             };
-            let fold = Fold { table: &work.table, rules, version: work.artifact.sql_version };
+            let fold = Fold { table: &work.table, rules };
             // Of one more than are read by themselves, all are.
             let keys = parts.keys().take(MAX_KEYS + 1).cloned().collect();
             let mut comparison = MergeDiffBuilder::new(&work.table, &windows, parts, &fold, at)?.frozen_until(work.frozen_until);

@@ -150,7 +150,7 @@ impl RunPipeline {
     /// The session of a run. It reads the pinned inputs.
     fn session(&self, work: &RunSpec, aged_at: Option<Micros>) -> Result<SessionState> {
         let pins = work.inputs.iter().map(|i| (i.table.id, i.version.clone())).collect();
-        let mut session = self.sql.aged_session(work.artifact.sql_version, pins, aged_at)?;
+        let mut session = self.sql.aged_session(pins, aged_at)?;
         plan_for_run(&mut session, MAX_LARGE_RUNS);
         reuse_plans(&mut session);
         fit_merge_reservation(session.config_mut(), self.memory);

@@ -44,7 +44,7 @@ pub async fn reached_windows(
     }
     let Some(window) = &artifact.window else { return Ok(RangeSet::all()) };
     let Some(position) = artifact.columns.iter().position(|c| c.name == window.time_column) else { return Ok(RangeSet::all()) };
-    let session = sql.session(artifact.sql_version, pins)?;
+    let session = sql.session(pins)?;
     let text = artifact.queries(None).pop().ok_or_else(|| Error::internal("the definition has no query"))?.sql;
     let plan = window_plan::plan(&session, &text).await?;
     match values(&session, &plan, &[position], &rows, MAX_TIMES).await? {

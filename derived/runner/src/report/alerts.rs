@@ -90,7 +90,7 @@ impl AlertInputs<'_> {
         if alert.trouble != AlertKind::Failed {
             return true;
         }
-        // An empty state alone proves nothing: a pod's failure is not in it, and neither are those of earlier releases.
+        // An empty state alone proves nothing: a pod's failure is not in it.
         let published = self.tick.catalog.published(alert.table).map(|published| published.published_at);
         let has_run = published.max(self.last.get(&definition.name).map(|run| run.ended_at)) > Some(alert.since);
         self.states.get(definition.table).failures.is_empty() && (has_run || decision.due.intersect(&alert.windows).is_empty())

@@ -85,7 +85,7 @@ impl Exchange {
         self.received.lock().clone()
     }
 
-    /// Exchanges reports until it is dropped. Masters of earlier releases reject the command, and the last result then stays in use.
+    /// Exchanges reports until it is dropped. After a failed exchange, the last result stays in use.
     pub async fn run(self: Arc<Self>, cluster: Arc<Cluster>, runner: String) {
         loop {
             tokio::time::sleep(EXCHANGE_INTERVAL).await;

@@ -4,9 +4,8 @@ use super::exchange::Exchange;
 use super::status::StatusSnapshot;
 use common::ids::TableId;
 use parking_lot::Mutex;
-use protocol::catalog::table_state::SourceFreshness;
 use protocol::rpc::master::Command;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{Notify, mpsc, watch};
@@ -17,8 +16,6 @@ pub struct SharedState {
     pub wake: Notify,
     /// The tables that were resumed since the last tick. A plain lock, never held across an await.
     resumed: Mutex<BTreeSet<TableId>>,
-    /// The `freshness` of sources in the definitions of their readers. `None` before the first tick. Held like `resumed`.
-    sources: Mutex<Option<BTreeMap<TableId, SourceFreshness>>>,
     /// By the newest tick.
     pub seen: watch::Sender<StatusSnapshot>,
     /// The next tick decides on everything.
@@ -38,7 +35,6 @@ impl SharedState {
         Arc::new(Self {
             wake: Notify::new(),
             resumed: Mutex::default(),
-            sources: Mutex::default(),
             seen: watch::Sender::default(),
             all: AtomicBool::new(true),
             is_streaming: AtomicBool::new(false),
@@ -67,16 +63,5 @@ impl SharedState {
     #[must_use]
     pub fn take_resumed(&self) -> BTreeSet<TableId> {
         std::mem::take(&mut *self.resumed.lock())
-    }
-
-    /// Sets the `freshness` that the definitions have for their sources.
-    pub fn set_sources_of_readers(&self, sources: BTreeMap<TableId, SourceFreshness>) {
-        *self.sources.lock() = Some(sources);
-    }
-
-    /// What was last set, or `None` before the first tick.
-    #[must_use]
-    pub fn sources_of_readers(&self) -> Option<BTreeMap<TableId, SourceFreshness>> {
-        self.sources.lock().clone()
     }
 }

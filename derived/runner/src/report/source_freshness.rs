@@ -11,11 +11,9 @@ use common::ids::TableId;
 use common::schema::TableKind;
 use common::time::Micros;
 use common::version::RangeSet;
-use derived::Artifact;
 use futures::{StreamExt, stream};
 use protocol::catalog::table_state::{self, LastWrite, SourceFreshness, TableState};
 use protocol::catalog::{Alert, AlertKind, Catalog, RecordWrite};
-use protocol::environment::{self, NEXT};
 use protocol::rpc::master::Command;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,22 +31,13 @@ const MAX_STORE_INTERVAL: Duration = Duration::from_secs(60);
 /// The declarations of sources, by table.
 pub type Sources = BTreeMap<TableId, SourceFreshness>;
 
-/// The `freshness` of sources as their readers' definitions have it. Releases up to 0.2.0 stored it only there.
-#[must_use]
-pub fn of_readers(catalog: &Catalog, artifacts: &BTreeMap<String, Arc<Artifact>>) -> Sources {
-    let readers = artifacts.values().filter(|artifact| ["", NEXT].contains(&environment::of(&artifact.name)));
-    let declared = readers.flat_map(|artifact| &artifact.inputs).filter_map(|input| Some((input.freshness?, catalog.table(&input.name)?)));
-    declared.map(|(freshness, table)| (table.id, SourceFreshness { freshness, owner: None })).collect()
-}
-
 /// Watches all sources until it is dropped.
 pub async fn run(cluster: Arc<Cluster>, shared: Arc<SharedState>) {
     let mut seen: BTreeMap<TableId, LastWrite> = BTreeMap::new();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let Some(mut sources) = shared.sources_of_readers() else { continue };
         let catalog = cluster.catalog();
-        sources.extend(SourceFreshness::all(&catalog));
+        let mut sources: Sources = SourceFreshness::all(&catalog).collect();
         sources.retain(|table, _| catalog.table_by_id(*table).is_some());
         seen.retain(|table, _| sources.contains_key(table));
         let began = cluster.clock().now();
@@ -86,7 +75,7 @@ async fn poll(cluster: Arc<Cluster>, id: TableId) -> Option<(TableId, u64)> {
 fn last_write(catalog: &Catalog, table: TableId, source: &SourceFreshness, seen: Option<LastWrite>, polled: LastWrite) -> LastWrite {
     let known = [TableState::of(catalog, table).last_write, seen];
     match catalog.alerts.get(&(table, AlertKind::Stale)) {
-        // An earlier release has raised the alert, and no write is known since.
+        // The alert has no record of a write, and none is known since.
         Some(alert) if known == [None, None] => LastWrite { at: alert.since.before(source.freshness), ..polled },
         _ => known.into_iter().flatten().find(|known| known.version == polled.version).unwrap_or(polled),
     }

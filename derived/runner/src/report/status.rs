@@ -105,7 +105,7 @@ pub struct TableStatus {
     pub last_run: Option<RunStatus>,
     /// Why the definition cannot be run at all.
     pub broken: Option<String>,
-    /// Why rows that an earlier release has stored may be wrong, and the command that repairs them. Absent if they are right.
+    /// Why the table keeps its rows without running, and the command that ends the wait. `broken` then has the same text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repair: Option<String>,
     /// The table's pod. Present only if the definition has `runner: pod`.

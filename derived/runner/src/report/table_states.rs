@@ -1,7 +1,7 @@
 //! A runner's write-back cache of the [table states](protocol::catalog::table_state) in the catalog.
 //!
 //! Changes apply here at once, and are stored with compare-and-swap writes. A concurrent change is merged field by field. While the
-//! masters refuse the writes, as during an upgrade from release 0.1.0, the runner goes on with its own copy.
+//! writes fail, the runner goes on with its own copy.
 
 use cluster_client::Cluster;
 use common::ids::TableId;

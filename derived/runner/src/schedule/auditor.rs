@@ -61,7 +61,7 @@ struct Tested {
     /// Monotonic.
     rests_until: Duration,
     slice: Option<Duration>,
-    /// The last result, until the catalog has a record. Masters of release 0.1.0 refuse records.
+    /// The last result, until the catalog has a record.
     unsaved: Option<AuditRecord>,
     audit: Option<Audit>,
 }

@@ -167,7 +167,7 @@ impl Scheduler {
     /// Looks, decides and starts; the version of the catalog that it looked at. `inputs`: look at tables that others write, too.
     async fn tick(&mut self, inputs: bool) -> u64 {
         let busy: BTreeSet<_> = self.running.values().map(|(id, _)| *id).collect();
-        self.follow_upgrade();
+        self.follow_scope();
         let tick = self.tracker.collect(&busy, inputs, &self.decider).await;
         let clock = self.executor.cluster.clock().monotonic();
         let all = self.shared.take_all() || clock >= self.decided_all + FULL_DECISION_INTERVAL;
@@ -235,7 +235,6 @@ impl Scheduler {
             last_run: &self.last_run,
             idle: self.schedules.caught_up(),
             cuts: self.tracker.targets.all(),
-            lacks_cuts: self.lacks_cuts(),
             max_windows: MAX_PLANNED_WINDOWS,
         };
         let mut decided: Vec<String> = match touched {

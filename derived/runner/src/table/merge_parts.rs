@@ -11,8 +11,7 @@ use common::value::{Value, ValueType};
 use common::{Error, Result};
 use datafusion::arrow::record_batch::RecordBatch;
 use derived::artifact::Artifact;
-use derived::definition::fold::{MergeRules, Overflow, Part, Values};
-use sql_dialect::SqlVersion;
+use derived::definition::fold::{MergeRules, Part, Values};
 use std::collections::BTreeMap;
 
 /// The position of the order column in a packed row.
@@ -51,11 +50,11 @@ impl<'a> PartsEncoder<'a> {
     /// # Errors
     /// `InvalidArgument`, naming table, key and column, if a sum overflows.
     pub fn finish(self) -> Result<BTreeMap<Bytes, Parts>> {
-        let (overflow, mut all) = (overflow(self.artifact.sql_version), BTreeMap::new());
+        let mut all = BTreeMap::new();
         for (key, windows) in self.rows {
             let mut parts = Parts::new();
             for (window, rows) in windows {
-                if let Some(part) = self.rules.part(rows, overflow).map_err(|e| at_key(self.table, &key, e))? {
+                if let Some(part) = self.rules.part(rows).map_err(|e| at_key(self.table, &key, e))? {
                     parts.insert(window, part.encode()?);
                 }
             }
@@ -154,20 +153,12 @@ fn pack(order: Option<&Value>, values: &[Option<Value>]) -> Vec<u8> {
     packed
 }
 
-/// What an overflow of a sum does under a SQL version.
-#[must_use]
-pub fn overflow(version: SqlVersion) -> Overflow {
-    if version.is_v1() { Overflow::Saturate } else { Overflow::Fail }
-}
-
 /// Shows the fold of parts by a table's rules.
 pub struct Fold<'a> {
     /// The table.
     pub table: &'a Table,
     /// Its rules.
     pub rules: &'a MergeRules,
-    /// The SQL version of its definition, which decides what an overflow does.
-    pub version: SqlVersion,
 }
 
 impl Fold<'_> {
@@ -186,7 +177,7 @@ impl Fold<'_> {
 
     fn values(&self, parts: &Parts) -> Result<Values> {
         let parts = parts.values().map(|p| Part::decode(p)).collect::<Result<Vec<_>>>()?;
-        Ok(self.rules.fold(parts, overflow(self.version))?.unwrap_or_default())
+        Ok(self.rules.fold(parts)?.unwrap_or_default())
     }
 }
 

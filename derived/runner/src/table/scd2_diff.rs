@@ -57,8 +57,6 @@ pub struct Scd2DiffBuilder<'a> {
     /// The columns of `check`.
     checked: Vec<&'a Column>,
     now: Micros,
-    /// Whether overlaps that an earlier release has stored are removed. History is rewritten only after an apply.
-    repairs: bool,
     source: &'a Output,
     /// The position of the first source row that has not been handled.
     next: usize,
@@ -76,7 +74,7 @@ impl<'a> Scd2DiffBuilder<'a> {
     /// # Errors
     /// `InvalidArgument` if two rows of `source` have the same key.
     pub fn new(work: &'a RunSpec, spec: &'a Scd2Spec, source: &'a Output, now: Micros) -> Result<Self> {
-        let (table, repairs) = (work.table.as_ref(), !work.artifact.is_outdated());
+        let table = work.table.as_ref();
         if let Some((row, _)) = source.rows().zip(source.rows().skip(1)).find(|(a, b)| entity(a.key) == entity(b.key)) {
             let key = describe(&spec.key, &table.key_schema().decode(row.key)?);
             return Err(Error::invalid(format!(
@@ -88,19 +86,7 @@ impl<'a> Scd2DiffBuilder<'a> {
         let valid_to = table.column(spec.valid_to()).ok_or_else(missing)?;
         let checks_all = matches!(spec.check, Some(CheckedColumns::All(_)));
         let checked = table.columns.iter().filter(|column| checks_all || spec.listed().contains(&column.name)).collect();
-        Ok(Self {
-            table,
-            spec,
-            valid_to,
-            checked,
-            now,
-            repairs,
-            source,
-            next: 0,
-            latest: None,
-            closed: Vec::new(),
-            written: Output::default(),
-        })
+        Ok(Self { table, spec, valid_to, checked, now, source, next: 0, latest: None, closed: Vec::new(), written: Output::default() })
     }
 
     /// Takes the table's next row.
@@ -111,9 +97,7 @@ impl<'a> Scd2DiffBuilder<'a> {
         let mut version = Version { from: start(&row.key)?, to: time(&row, self.valid_to)?, row, is_changed: false };
         match self.latest.take() {
             Some(earlier) if entity(&earlier.row.key) == entity(&version.row.key) => {
-                if self.repairs {
-                    version.postpone(earlier.earliest_successor());
-                }
+                version.postpone(earlier.earliest_successor());
                 self.write(earlier)?;
             }
             other => {

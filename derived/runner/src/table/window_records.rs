@@ -53,7 +53,7 @@ pub struct WindowRecord {
     /// they are only counted then.
     #[serde(rename = "xxh3")]
     pub checksum: Option<u64>,
-    /// The columns whose [hash](super::encode::KeyHash) starts the key of each row. A release without layouts rewrites rows and record.
+    /// The columns whose [hash](super::encode::KeyHash) starts the key of each row.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub key_layout: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! Read-only routes for definitions: explain, render, lineage, SQL versions, lint, unit tests and bounds checks.
+//! Read-only routes for definitions: explain, render, lineage, deployed SQL, lint, unit tests and bounds checks.
 
 use crate::app::Role;
 use crate::dag::blocking;
@@ -49,9 +49,9 @@ pub async fn render(State(app): State<Arc<App>>, Path(name): Path<String>, param
     Ok(axum::Json(api::render(&app.cluster, &name, params.get("window"))?))
 }
 
-/// List the SQL and the SQL version of each deployed definition.
+/// List the SQL and the fingerprint of each deployed definition.
 ///
-/// Commands that compile a project locally use it to choose the same SQL versions as a plan, and to read the tables of other origins.
+/// Commands that compile a project locally use it to get the same fingerprints as a plan, and to read the tables of other origins.
 #[utoipa::path(get, path = "/v1/derived/sql-versions", tag = "derived",
     params(("environment" = Option<String>, Query, description = "list this environment's definitions before those of production")),
     responses((status = 200, body = serde_json::Value, description = "`definitions`, by table name")))]

@@ -255,9 +255,9 @@ pub async fn preview(State(app): State<Arc<App>>, headers: HeaderMap, Json(body)
     let order =
         PreviewOptions { files: body.files, variables_of: body.variables_of, table: body.table, window: body.window, limit: body.limit };
     let sql = authorized::sql(&app);
-    let (batches, version) = api::preview(&app.cluster, &sql, &order).await?;
+    let batches = api::preview(&app.cluster, &sql, &order).await?;
     authorized::report(sql.log())?;
-    answer(&app, &headers, batches, version.into(), began).await
+    answer(&app, &headers, batches, began).await
 }
 
 /// Apply definitions.

@@ -247,12 +247,12 @@ fn all_runs(app: &App) -> String {
     format!("({}) as runs", selects.join(" union all by name "))
 }
 
-/// Runs a query and returns its rows as JSON objects. It uses SQL version 1, whose result types the routes' responses have.
+/// Runs a query and returns its rows as JSON objects.
 pub async fn query_objects(app: &App, query: &str, params: Vec<ScalarValue>) -> Result<Vec<Value>> {
-    let batches = app.sql.query(query::SqlVersion::V1, query, params).await?;
+    let batches = app.sql.query(query, params).await?;
     let batches: Vec<_> = batches.try_collect().await.map_err(|e| from_datafusion(&e))?;
     let mut text = String::new();
-    batches.iter().try_for_each(|batch| encode::ndjson(batch, &query::ResultForms::V1, &mut text))?;
+    batches.iter().try_for_each(|batch| encode::ndjson(batch, &mut text))?;
     let row = |line| serde_json::from_str(line).map_err(|e| Error::internal(format!("a result row is not valid JSON: {e}")));
     text.lines().map(row).collect()
 }

@@ -25,11 +25,10 @@ use datafusion::arrow::ipc::writer::StreamWriter;
 use datafusion::common::ScalarValue;
 use datafusion::physical_plan::SendableRecordBatchStream;
 use futures::stream::{self, Stream, StreamExt};
-use query::{ResultForms, SqlVersion, from_datafusion};
+use query::from_datafusion;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
-use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,14 +53,17 @@ pub struct Query {
     #[serde(default)]
     #[schema(value_type = Vec<serde_json::Value>)]
     params: Vec<Box<RawValue>>,
-    /// `2` for PostgreSQL's semantics, or `1` for the results and result types of release 0.1.0. The default is as `2`, except
-    /// that a decimal which release 0.1.0 returned as a JSON string stays a string.
-    #[serde(default)]
+    /// Can only be `2`, which is the default.
+    #[serde(default, rename = "sql_version", deserialize_with = "check_version")]
     #[schema(value_type = Option<u8>)]
-    sql_version: Option<SqlVersion>,
+    _sql_version: (),
     /// Allows DML and DDL. Without it, the request cannot change anything.
     #[serde(default)]
     write: bool,
+}
+
+fn check_version<'de, D: serde::Deserializer<'de>>(deserializer: D) -> std::result::Result<(), D::Error> {
+    sql_dialect::check_version(Option::deserialize(deserializer)?).map_err(|e| serde::de::Error::custom(e.message))
 }
 
 impl Query {
@@ -118,7 +120,7 @@ pub(crate) fn statement_of(body: &[u8]) -> (SqlPrefix, bool) {
 pub async fn run(State(app): State<Arc<App>>, headers: HeaderMap, Json(query): Json<Query>) -> Result<Response, ApiError> {
     let began = app.cluster.clock().monotonic();
     let sql = authorized::sql(&consistency::reader(&app)).at_cut(consistency::cut_options());
-    let batches = sql.query_with_notices(query.sql_version.unwrap_or_default(), &query.query, query.values()?).await;
+    let batches = sql.query_with_notices(&query.query, query.values()?).await;
     let batches = batches.map_err(|e| match e.kind {
         ErrorKind::InvalidArgument if is_write(&query.query) => write::refusal(),
         ErrorKind::NotFound if is_write(&query.query) => e.context(write::refusal().message),
@@ -127,15 +129,7 @@ pub async fn run(State(app): State<Arc<App>>, headers: HeaderMap, Json(query): J
     let batches = batches.inspect_err(|_| sql.log().denied().iter().for_each(|table| crate::gate::audit_object(table)))?;
     authorized::report(sql.log())?;
     let schema = batches.schema();
-    let forms = match query.sql_version {
-        Some(version) => ResultForms::from(version),
-        None if ResultForms::needs_v1_plan(&query.query, &schema) => {
-            let v1 = sql.session(SqlVersion::V1, HashMap::new())?;
-            ResultForms::unversioned(&v1, &query.query, query.values()?, &schema).await
-        }
-        None => ResultForms::V2,
-    };
-    let response = answer(&app, &headers, batches, forms, began).await?;
+    let response = answer(&app, &headers, batches, began).await?;
     let mut read = sql.cut_read().unwrap_or_default();
     read.warnings.extend(query::client::notices_of(&schema).map(str::to_owned));
     Ok(consistency::with_cut(response, &read))
@@ -149,22 +143,22 @@ pub(crate) async fn look_up(app: &App, headers: &HeaderMap, query: &Query, timeo
     let csv = if kind == CSV { encode::Csv::accepted(headers) } else { Ok(encode::Csv::default()) };
     let (Ok(csv), Ok(params)) = (csv, query.values()) else { return Ok(None) };
     let caller = authorized::caller(app);
-    let lookup = pin!(app.lookups.run(&app.cluster, &caller, query.sql_version, &query.query, &params, authorized::report));
+    let lookup = pin!(app.lookups.run(&app.cluster, &caller, &query.query, &params, authorized::report));
     let found = match timeout {
         None => lookup.await?,
         Some(limit) => tokio::time::timeout(limit, lookup).await.map_err(|_| timed_out(limit))??,
     };
-    let Some((batch, forms, table)) = found else { return Ok(None) };
+    let Some((batch, table)) = found else { return Ok(None) };
     let mut out = String::with_capacity(1024);
     match kind {
-        NDJSON => encode::ndjson(&batch, &forms, &mut out)?,
+        NDJSON => encode::ndjson(&batch, &mut out)?,
         CSV => {
             csv.header(batch.schema_ref(), &mut out);
-            csv.rows(&batch, &forms, &mut out)?;
+            csv.rows(&batch, &mut out)?;
         }
         _ => {
-            json_head(batch.schema_ref(), &forms, &mut out);
-            encode::json_rows(&batch, &forms, true, &mut out)?;
+            json_head(batch.schema_ref(), &mut out);
+            encode::json_rows(&batch, true, &mut out)?;
             out.push_str(&json_end(app.cluster.clock().monotonic().saturating_sub(began)));
         }
     }
@@ -178,25 +172,19 @@ fn timed_out(limit: Duration) -> Error {
 }
 
 /// Rows in the form that the client accepts; `began`: by the monotonic clock.
-pub async fn answer(
-    app: &App,
-    headers: &HeaderMap,
-    batches: SendableRecordBatchStream,
-    forms: ResultForms,
-    began: Duration,
-) -> Result<Response, ApiError> {
+pub async fn answer(app: &App, headers: &HeaderMap, batches: SendableRecordBatchStream, began: Duration) -> Result<Response, ApiError> {
     let kind = accepted(headers, &[JSON, NDJSON, CSV, ARROW])?;
     let clock = app.cluster.clock().clone();
     let elapsed = move || clock.monotonic().saturating_sub(began);
     match kind {
-        NDJSON => streamed(NDJSON, text(batches, String::new(), move |batch, out| encode::ndjson(batch, &forms, out), String::new)).await,
+        NDJSON => streamed(NDJSON, text(batches, String::new(), encode::ndjson, String::new)).await,
         CSV => {
             let (csv, mut header) = (encode::Csv::accepted(headers)?, String::new());
             csv.header(&batches.schema(), &mut header);
-            streamed(CSV, text(batches, header, move |batch, out| csv.rows(batch, &forms, out), String::new)).await
+            streamed(CSV, text(batches, header, move |batch, out| csv.rows(batch, out), String::new)).await
         }
         ARROW => streamed(ARROW, arrow(batches)?).await,
-        _ => streamed(JSON, json(batches, forms, elapsed)).await,
+        _ => streamed(JSON, json(batches, elapsed)).await,
     }
 }
 
@@ -243,28 +231,27 @@ fn text(
 
 fn json(
     batches: SendableRecordBatchStream,
-    forms: ResultForms,
     elapsed: impl FnOnce() -> Duration + Send + 'static,
 ) -> impl Stream<Item = Result<Bytes>> + Send {
     let mut head = String::new();
-    json_head(&batches.schema(), &forms, &mut head);
+    json_head(&batches.schema(), &mut head);
     let mut first = true;
     let write = move |batch: &RecordBatch, out: &mut String| {
         let was_first = first;
         first &= batch.num_rows() == 0;
-        encode::json_rows(batch, &forms, was_first, out)
+        encode::json_rows(batch, was_first, out)
     };
     text(batches, head, write, move || json_end(elapsed()))
 }
 
 /// Appends a JSON result up to its first row.
-fn json_head(schema: &Schema, forms: &ResultForms, out: &mut String) {
+fn json_head(schema: &Schema, out: &mut String) {
     out.push_str("{\"columns\":[");
     for (i, field) in schema.fields().iter().enumerate() {
         out.push_str(if i > 0 { ",{\"name\":" } else { "{\"name\":" });
         write_string(field.name(), out);
         out.push_str(",\"type\":");
-        write_string(&encode::type_name(field, forms), out);
+        write_string(&encode::type_name(field), out);
         out.push('}');
     }
     out.push_str("],\"rows\":[");

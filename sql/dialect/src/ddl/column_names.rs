@@ -1,6 +1,5 @@
 //! PostgreSQL's column names in a stored query. The compiler of definitions would name a column `count(*)`, not `count`.
 
-use crate::SqlVersion;
 use crate::grammar::parse_statements;
 use crate::resolve::column_name;
 use common::{Reason, Result};
@@ -12,13 +11,13 @@ use std::collections::HashSet;
 /// # Errors
 /// The reason `DuplicateColumn`.
 pub fn with_aliases(sql: String) -> Result<String> {
-    let Ok(mut statements) = parse_statements(SqlVersion::V2, &sql) else { return Ok(sql) };
+    let Ok(mut statements) = parse_statements(&sql) else { return Ok(sql) };
     let [Statement::Query(query)] = statements.as_mut_slice() else { return Ok(sql) };
     if let Some(name) = first_select(&mut query.body).and_then(|select| repeated_name(select)) {
         return Err(Reason::DuplicateColumn.error(format!("column \"{name}\" specified more than once")));
     }
     let printed = add_aliases(query).then(|| query.to_string());
-    Ok(printed.filter(|text| parse_statements(SqlVersion::V2, text).is_ok_and(|parsed| parsed == statements)).unwrap_or(sql))
+    Ok(printed.filter(|text| parse_statements(text).is_ok_and(|parsed| parsed == statements)).unwrap_or(sql))
 }
 
 /// Returns whether it has added any.

@@ -1,8 +1,8 @@
 //! The tokens of a DDL statement, and the phrases that all statements share.
 
 use super::syntax::{Name, Options};
+use crate::WarehouseDialect;
 use crate::parse::MAX_SQL_BYTES;
-use crate::{SqlVersion, WarehouseDialect};
 use common::value::text::shown;
 use common::{Error, Reason, Result};
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, Tokenizer};
@@ -42,7 +42,7 @@ impl<'a> Cursor<'a> {
                 Reason::ProgramLimitExceeded.error(format!("the statement has {} bytes; at most {MAX_SQL_BYTES} are allowed", sql.len()))
             );
         }
-        let found = Tokenizer::new(&WarehouseDialect(SqlVersion::V2), sql).tokenize_with_location();
+        let found = Tokenizer::new(&WarehouseDialect, sql).tokenize_with_location();
         let found = found.map_err(|e| Reason::SyntaxError.error(format!("syntax error: {e}")))?;
         let (mut rest, mut place) = (sql.chars(), (1, 1));
         let mut offset = |to: Location| {

@@ -1,7 +1,6 @@
 //! Table references in a stored query: qualifies them, and lets them follow a rename. All other text stays as it is.
 
 use super::syntax::Name;
-use crate::SqlVersion;
 use crate::grammar::quoted;
 use crate::parse::offset_of;
 use crate::traversal::Visit;
@@ -24,8 +23,7 @@ pub enum Replacement {
 /// # Errors
 /// `InvalidArgument` if the SQL does not parse.
 pub fn replace_tables(sql: &str, replace: &mut dyn FnMut(&Name) -> Option<Replacement>) -> Result<String> {
-    let statements =
-        crate::grammar::parse_statements(SqlVersion::V2, sql).map_err(|e| Reason::SyntaxError.error(format!("syntax error: {e}")))?;
+    let statements = crate::grammar::parse_statements(sql).map_err(|e| Reason::SyntaxError.error(format!("syntax error: {e}")))?;
     let mut finder = Finder { replace, scopes: Vec::new(), edits: Vec::new(), full_names: Vec::new(), full_columns: Vec::new() };
     let _ = Visit::visit(&statements, &mut finder);
     let with_database = finder.full_columns.iter().filter(|(table, _)| finder.full_names.contains(table));

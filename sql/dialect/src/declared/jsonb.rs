@@ -124,7 +124,6 @@ impl Rewriter<'_> {
 
 #[cfg(test)]
 mod tests {
-    use crate::SqlVersion;
     use common::schema::SqlType;
     use common::value::{ValueType, arrow_field};
     use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
@@ -147,7 +146,7 @@ mod tests {
         let rows = RecordBatch::try_new(schema.clone(), vec![documents.clone(), documents]).unwrap();
         let types = HashMap::from([("j".to_owned(), lit(SqlType::Jsonb.to_string()))]);
         let table = MemTable::try_new(schema, vec![vec![rows]]).unwrap().with_column_defaults(types);
-        let context = SessionContext::new_with_state(crate::testing::session(SqlVersion::V2));
+        let context = SessionContext::new_with_state(crate::testing::session());
         context.register_table("stored_documents", Arc::new(table)).unwrap();
         context.state()
     });

@@ -1,4 +1,4 @@
-//! Deviation detection: a [`crate::SqlVersion::V2`] query goes in, and the constructs whose values can differ from PostgreSQL's come out.
+//! Deviation detection: a query goes in, and the constructs whose values can differ from PostgreSQL's come out.
 //!
 //! - `rules` names and describes each deviation.
 //! - `syntax` reads the statement as written.

@@ -1,5 +1,4 @@
 use super::{DEVIATIONS, deviations};
-use crate::SqlVersion;
 use common::value::{ValueType, arrow_field};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, TimeUnit};
 use datafusion::common::config::Dialect;
@@ -104,7 +103,7 @@ const ORDINARY: [&str; 3] = [
 
 /// A session with the table of [`FROM`], and a stand-in for the query engine's `json_array_length`.
 fn session() -> SessionState {
-    let context = SessionContext::new_with_state(crate::testing::session(SqlVersion::V2));
+    let context = SessionContext::new_with_state(crate::testing::session());
     let columns = [
         ("n", DataType::Int64),
         ("f", DataType::Float64),

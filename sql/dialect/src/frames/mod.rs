@@ -27,7 +27,6 @@ use crate::parts::Parts;
 pub(crate) use function::functions;
 pub use marker::has_computed_offset;
 pub(crate) use marker::is_marked;
-pub(crate) use rules::can_miss_peers;
 pub(crate) use sliding::recomputed;
 use std::sync::Arc;
 pub(crate) use syntax::rewrite;

@@ -97,7 +97,7 @@ fn mark(call: &mut WindowFunction, input: &LogicalPlan) -> Result<bool> {
 ///
 /// It assumes that a `RANGE` frame that ends with `PRECEDING` holds no peers, but an offset does not move a null, an infinity or NaN.
 /// A frame that starts with `FOLLOWING` becomes such a frame if the window is reversed.
-pub(crate) fn can_miss_peers(call: &WindowFunction, input: &LogicalPlan) -> Result<bool> {
+fn can_miss_peers(call: &WindowFunction, input: &LogicalPlan) -> Result<bool> {
     let frame = &call.params.window_frame;
     let is_one_sided =
         matches!(frame.end_bound, WindowFrameBound::Preceding(_)) || matches!(frame.start_bound, WindowFrameBound::Following(_));

@@ -2,13 +2,12 @@
 
 use crate::grammar::parse_statements;
 use crate::testing::check;
-use crate::version::SqlVersion;
 
 const ROWS: &str = "(values (1, 1), (2, 1), (3, 2), (4, 4), (5, null)) t(v, k)";
 
 /// The statement as it is printed when its tables are renamed, which must keep its meaning.
 fn printed(sql: &str) -> String {
-    parse_statements(SqlVersion::V2, sql).unwrap()[0].to_string()
+    parse_statements(sql).unwrap()[0].to_string()
 }
 
 async fn check_sums<const N: usize>(cases: [(&str, &str); N]) {

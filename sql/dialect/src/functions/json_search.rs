@@ -5,12 +5,11 @@ use super::json::strip_zeros;
 use super::row_function::Param::{Text, Texts};
 use super::row_function::{Out, Returns, RowFunction, function, is_text};
 use super::values::text_list;
-use crate::plan_traversal::{PlanNode, TreeNode};
 use common::value::is_json;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
+use datafusion::logical_expr::{Expr, ExprSchemable};
 
 const KEY: &str = "json_search_key";
 const KEYS: &str = "json_search_keys";
@@ -59,17 +58,4 @@ fn searched<'a>(expr: &'a mut Expr, schema: &DFSchema) -> Vec<(&'static str, &'a
     let applies = values.iter().all(|value| is_untyped(value) || is_document(value))
         && values.iter().any(|value| !is_untyped(value) && is_document(value));
     if applies { values.into_iter().map(|value| (KEY, value)).collect() } else { Vec::new() }
-}
-
-/// The phrase for an analyzed plan with such a search. Release 0.2.0 compared the text.
-pub(crate) fn json_search_repair(plan: &LogicalPlan) -> Option<&'static str> {
-    let mut found = false;
-    // The closures return no errors.
-    let _ = plan.apply_plans(|node| {
-        node.apply_exprs(|expr| {
-            found |= expr.exists(|part| Ok(matches!(part, Expr::ScalarFunction(call) if call.name() == KEY)))?;
-            Ok(TreeNodeRecursion::Continue)
-        })
-    });
-    found.then_some("JSON in an IN list, in CASE x WHEN, or before ANY or ALL")
 }

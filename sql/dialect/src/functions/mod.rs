@@ -37,23 +37,14 @@ mod text;
 mod values;
 
 use crate::parts::Parts;
-use crate::plan_traversal::{PlanNode, TreeNode};
 use crate::traversal::VisitMut;
 pub(crate) use calls::{arguments, call};
-use common::value::is_json;
-use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{DFSchema, ScalarValue};
-use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, ScalarUDF};
+use datafusion::logical_expr::ScalarUDF;
 use datafusion::sql::sqlparser::ast::Statement;
 pub(crate) use distinct_order::self_sorting_variants;
 pub use document::jsonb_text;
-pub(crate) use json_search::json_search_repair;
-pub(crate) use lists::comparisons::list_correction;
-pub(crate) use patterns::has_special_brackets;
 pub(crate) use records::json_arguments;
-use row_function::{RowFunction, is_binary, is_list, is_text};
+use row_function::RowFunction;
 pub(crate) use set_returning::returns_sets;
 use std::sync::Arc;
 pub use text::numeric_text;
@@ -90,78 +81,4 @@ pub(crate) fn install(parts: &mut Parts) {
 
 pub(crate) fn rewrite(statement: &mut Statement) -> common::Result<()> {
     statement.visit(&mut syntax::Rewriter).break_value().map_or(Ok(()), Err)
-}
-
-pub(crate) fn corrections(plan: &LogicalPlan) -> Vec<&'static str> {
-    let mut found = Vec::from_iter(list_correction(plan));
-    // The closures return no errors.
-    let _ = plan.apply_plans(|node| {
-        let schema = merge_schema(&node.inputs());
-        node.apply_exprs(|expr| {
-            expr.apply(|part| {
-                found.extend(correction(part, &schema));
-                Ok(TreeNodeRecursion::Continue)
-            })
-        })
-    });
-    found
-}
-
-fn correction(expr: &Expr, schema: &DFSchema) -> Option<&'static str> {
-    let type_of = |expr: &Expr| expr.get_type(schema).unwrap_or(DataType::Null);
-    let cast_from = |expr: &Expr| if let Expr::Cast(cast) = expr { type_of(&cast.expr) } else { type_of(expr) };
-    let is_document = |expr: &Expr| {
-        matches!(expr, Expr::ScalarFunction(call) if call.name() == "json_get")
-            || expr.to_field(schema).is_ok_and(|(_, field)| is_json(&field) && is_text(field.data_type()))
-    };
-    let is_plain_pattern = |expr: &Expr| match expr {
-        Expr::Literal(ScalarValue::Utf8(Some(text)), _) => patterns::operator_pattern(text).is_ok_and(|translated| translated == *text),
-        _ => false,
-    };
-    match expr {
-        Expr::SimilarTo(_) => Some("SIMILAR TO"),
-        Expr::InList(search) if is_document(&search.expr) => Some("comparison and concatenation of JSON"),
-        Expr::Case(case) if case.expr.as_deref().is_some_and(is_document) => Some("comparison and concatenation of JSON"),
-        Expr::Cast(cast) => {
-            let (from, to) = (type_of(&cast.expr), cast.field.data_type());
-            if is_text(&from) && is_binary(to) {
-                return Some("casts of text to bytes");
-            }
-            (is_text(to) && (is_list(&from) || is_binary(&from))).then_some("casts of lists and bytes to text")
-        }
-        Expr::BinaryExpr(binary) => match binary.op {
-            Operator::RegexMatch | Operator::RegexIMatch | Operator::RegexNotMatch | Operator::RegexNotIMatch => {
-                (!is_plain_pattern(&binary.right)).then_some("regular expressions")
-            }
-            Operator::Eq | Operator::NotEq | Operator::StringConcat => {
-                (is_document(&binary.left) || is_document(&binary.right)).then_some("comparison and concatenation of JSON")
-            }
-            _ => None,
-        },
-        Expr::AggregateFunction(call) => match call.func.name() {
-            "percentile_cont" => Some("percentile_cont"),
-            "array_agg" | "string_agg" if call.params.distinct && call.params.order_by.is_empty() => Some("the order of DISTINCT values"),
-            _ => None,
-        },
-        Expr::ScalarFunction(call) => match (call.name(), call.args.as_slice()) {
-            ("regexp_replace" | "regexp_match" | "regexp_count", _) => Some("regular expressions"),
-            ("regexp_like", [_, pattern, ..]) if !is_plain_pattern(pattern) => Some("regular expressions"),
-            ("array_remove" | "array_replace", _) => Some("array_remove and array_replace"),
-            ("array_length", [_, _]) => Some("array_length of an empty list"),
-            ("array_element" | "array_slice", [_, bounds @ ..]) if bounds.iter().any(|bound| !matches!(bound, Expr::Literal(..))) => {
-                Some("negative subscripts")
-            }
-            ("array_to_string", [list, ..]) => {
-                let is_plain = |ty: &DataType| is_text(ty) || ty.is_integer();
-                matches!(type_of(list), DataType::List(element) if !is_plain(element.data_type())).then_some("the text of list elements")
-            }
-            ("array_has", [_, value]) if is_document(value) => Some("comparison and concatenation of JSON"),
-            ("array_has_all", _) => Some("containment of lists with nulls"),
-            ("encode", [_, Expr::Literal(format, _)]) if format.try_as_str() == Some(Some("base64")) => Some("base64 padding"),
-            ("concat" | "concat_ws", args) if args.iter().any(|arg| cast_from(arg) == DataType::Boolean) => Some("booleans in concat"),
-            ("character_length", [value]) if is_binary(&cast_from(value)) => Some("the length of bytes"),
-            _ => None,
-        },
-        _ => None,
-    }
 }

@@ -162,11 +162,6 @@ pub(super) fn operator_pattern(pattern: &str) -> Result<String> {
     Ok(if body.replace("\\\\", "").replace("\\.", "").contains('.') { format!("(?s){body}") } else { body })
 }
 
-/// Whether a text has one of the bracket expressions that release 0.2.0 misread as a pattern.
-pub(crate) fn has_special_brackets(text: &str) -> bool {
-    ["[[:<:]]", "[[:>:]]", "[[.", "[[=", ".]]", "=]]", "[--", "[^--", "--]"].iter().any(|part| text.contains(*part))
-}
-
 fn translate(pattern: &str, by_line: bool) -> Result<String> {
     let (mut out, mut chars) = (String::new(), pattern.chars().peekable());
     let mut in_class = false;

@@ -1,7 +1,6 @@
 //! Expected values are those of PostgreSQL 15, except in the test of other databases' functions.
 
 use crate::testing::{analyzed, check};
-use crate::version::SqlVersion;
 use common::value::ValueType;
 
 #[tokio::test]
@@ -48,15 +47,9 @@ async fn json_is_edited_at_a_path() {
 #[tokio::test]
 async fn results_have_the_types_json_and_uuid() {
     let sql = "select j -> 'a' as a, j ->> 'a' as b, j::text as c, t::uuid as d from (select '{}'::jsonb as j, 'x' as t) s";
-    let plan = analyzed(sql, SqlVersion::V2).await;
+    let plan = analyzed(sql).await;
     let types: Vec<_> = plan.schema().fields().iter().map(|field| ValueType::of_field(field)).collect();
     assert_eq!(types, [ValueType::Json, ValueType::String, ValueType::String, ValueType::Uuid].map(Some));
-}
-
-#[tokio::test]
-async fn corrected_constructs_are_reported() {
-    assert_eq!(super::corrections(&analyzed("select 'a' similar to 'b'", SqlVersion::V1).await), ["SIMILAR TO"]);
-    assert!(super::corrections(&analyzed("select 'a' ~ '^[0-9]{5}', upper('a')", SqlVersion::V1).await).is_empty());
 }
 
 #[tokio::test]

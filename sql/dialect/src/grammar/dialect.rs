@@ -1,7 +1,6 @@
 //! The dialect in which all SQL is read: PostgreSQL's, with what the SQL of other warehouses has beside it.
 
 use super::{operators, subqueries};
-use crate::version::SqlVersion;
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, TrimWhereField};
 use datafusion::sql::sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
@@ -15,9 +14,9 @@ const POSTGRES: PostgreSqlDialect = PostgreSqlDialect {};
 /// arguments that are expressions (each level of nested calls would be read twice as often as the one around it), and operators of
 /// any characters, for which `a>=-1` is one.
 ///
-/// Both versions have the same tokens. Version 2 has PostgreSQL's precedence for all operators.
+/// All operators have PostgreSQL's precedence.
 #[derive(Debug)]
-pub struct WarehouseDialect(pub SqlVersion);
+pub struct WarehouseDialect;
 
 macro_rules! has {
     ($($what:ident)*) => { $(fn $what(&self) -> bool { true })* };
@@ -56,10 +55,6 @@ impl Dialect for WarehouseDialect {
         TypeId::of::<PostgreSqlDialect>()
     }
 
-    fn supports_settings(&self) -> bool {
-        !self.0.is_v1()
-    }
-
     fn is_identifier_start(&self, ch: char) -> bool {
         POSTGRES.is_identifier_start(ch)
     }
@@ -76,22 +71,19 @@ impl Dialect for WarehouseDialect {
         if at_existence_operator(parser) {
             return Some(Ok(self.prec_value(Precedence::PgOther)));
         }
-        if !self.0.is_v1()
-            && let Some(precedence) = operators::next_precedence(parser)
-        {
+        if let Some(precedence) = operators::next_precedence(parser) {
             return Some(Ok(self.prec_value(precedence)));
         }
         POSTGRES.get_next_precedence(parser)
     }
 
     fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
-        trim_of_spaces(parser)
-            .or_else(|| if self.0.is_v1() { None } else { operators::prefix(parser).or_else(|| subqueries::prefix(parser).transpose()) })
+        trim_of_spaces(parser).or_else(|| operators::prefix(parser)).or_else(|| subqueries::prefix(parser).transpose())
     }
 
     fn parse_infix(&self, parser: &mut Parser, left: &Expr, precedence: u8) -> Option<Result<Expr, ParserError>> {
         if !at_existence_operator(parser) {
-            return if self.0.is_v1() { None } else { operators::infix(parser, left, precedence).transpose() };
+            return operators::infix(parser, left, precedence).transpose();
         }
         parser.advance_token();
         let op = if parser.consume_token(&Token::Pipe) {
@@ -122,6 +114,7 @@ impl Dialect for WarehouseDialect {
         supports_nested_comments
         supports_notnull_operator
         supports_numeric_literal_underscores
+        supports_settings
         supports_string_escape_constant
         supports_unicode_string_literal
     }

@@ -10,18 +10,14 @@ use datafusion::sql::sqlparser::ast::{
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
-/// Returns whether the statement changed.
-pub(super) fn rewrite(statement: &mut Statement) -> bool {
-    let mut rewriter = Rewriter::default();
-    let _ = statement.visit(&mut rewriter);
-    rewriter.changed
+pub(super) fn rewrite(statement: &mut Statement) {
+    let _ = statement.visit(&mut Rewriter::default());
 }
 
 #[derive(Default)]
 struct Rewriter {
     /// The addresses of the unvisited `ANY` expressions that only `AND` and `OR` separate from a filter.
     filters: HashSet<*const Expr>,
-    changed: bool,
 }
 
 impl VisitorMut for Rewriter {
@@ -51,7 +47,6 @@ impl VisitorMut for Rewriter {
         {
             let all = Expr::AllOp { left: Box::new(take(left)), compare_op, right: Box::new(take(right)) };
             *expr = Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(all) };
-            self.changed = true;
         }
         ControlFlow::Continue(())
     }

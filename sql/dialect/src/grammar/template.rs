@@ -5,7 +5,7 @@ use common::{Error, Reason, Result};
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, ObjectName, Value,
 };
-use datafusion::sql::sqlparser::dialect::{Dialect, PostgreSqlDialect};
+use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 use std::ops::ControlFlow;
 
@@ -14,17 +14,12 @@ const MAX_REPEATED_NODES: usize = 20_000;
 
 /// Parses `template` as PostgreSQL's SQL, and puts the operands in place of `$1`, `$2` and so on.
 pub(crate) fn expand(template: &str, operands: &[&Expr]) -> Result<Expr> {
-    expand_in(&PostgreSqlDialect {}, template, operands)
-}
-
-/// As [`expand`], for a template in another dialect.
-pub(crate) fn expand_in(dialect: &dyn Dialect, template: &str, operands: &[&Expr]) -> Result<Expr> {
     for (at, operand) in operands.iter().enumerate() {
         if template.matches(&format!("${}", at + 1)).count() > 1 {
             check_repeatable(operand)?;
         }
     }
-    let parsed = Parser::new(dialect).try_with_sql(template).and_then(|mut parser| parser.parse_expr());
+    let parsed = Parser::new(&PostgreSqlDialect {}).try_with_sql(template).and_then(|mut parser| parser.parse_expr());
     let mut expr = parsed.map_err(|e| Error::internal(format!("'{template}' does not parse: {e}")))?;
     let _ = visit_expressions_mut(&mut expr, |part| {
         if let Expr::Value(value) = &*part

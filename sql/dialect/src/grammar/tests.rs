@@ -1,16 +1,15 @@
 //! Tests of the grammar. The expected values of PostgreSQL's syntax are PostgreSQL's.
 
-use super::{WarehouseDialect, syntax_corrections};
+use super::WarehouseDialect;
 use crate::testing::check;
 use crate::traversal::visit_expressions_mut;
-use crate::version::SqlVersion;
 use datafusion::sql::sqlparser::ast::Expr;
 use datafusion::sql::sqlparser::parser::Parser;
 use std::ops::ControlFlow;
 
 /// The expression with parentheses around each operation, so that every dialect reads it alike.
-fn grouped(sql: &str, version: SqlVersion) -> String {
-    let dialect = WarehouseDialect(version);
+fn grouped(sql: &str) -> String {
+    let dialect = WarehouseDialect;
     let mut expr = match Parser::new(&dialect).try_with_sql(sql).unwrap().parse_expr() {
         Ok(expr) => expr,
         Err(e) => return e.to_string(),
@@ -46,18 +45,8 @@ fn operators_bind_as_in_postgresql() {
         ("a::text collate c < b", "(((a::TEXT) COLLATE c) < b)"),
         ("a not between asymmetric b and c", "(a NOT BETWEEN b AND c)"),
     ];
-    assert_eq!(cases.map(|(sql, _)| grouped(sql, SqlVersion::V2)), cases.map(|(_, expected)| expected));
-    assert!(grouped("7 // 2", SqlVersion::V2).contains("write div(a, b)"));
-    assert_eq!(grouped("a is distinct from b and -c ^ d", SqlVersion::V1), "(a IS DISTINCT FROM (b AND (-(c ^ d))))");
-}
-
-#[test]
-fn corrections_name_only_changed_results() {
-    let of = |sql: &str| syntax_corrections(sql, 50);
-    assert_eq!(of("select a is distinct from b or c"), ["operator precedence"]);
-    assert_eq!(of("select 1 from t where not a = any(l)"), ["ANY over a list with nulls"]);
-    let same = "select (a is distinct from b) or c, -a * 2, a ~ b, a = any(array[1]) from t where a = any(l) and b is distinct from c";
-    assert_eq!(of(same), [""; 0]);
+    assert_eq!(cases.map(|(sql, _)| grouped(sql)), cases.map(|(_, expected)| expected));
+    assert!(grouped("7 // 2").contains("write div(a, b)"));
 }
 
 #[tokio::test]
@@ -70,7 +59,7 @@ async fn operators_give_postgresqls_values() {
         ("5 not between symmetric 1 and 4 + 5", "false"),
         ("1 between symmetric 2 and null", "NULL"),
     ];
-    check(&cases.map(|(sql, expected)| (format!("select {}", grouped(sql, SqlVersion::V2)), expected))).await;
+    check(&cases.map(|(sql, expected)| (format!("select {}", grouped(sql)), expected))).await;
 }
 
 #[tokio::test]

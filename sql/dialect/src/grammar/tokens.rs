@@ -1,4 +1,4 @@
-//! Token rewrites of version 2, for the clauses that the parser library lacks and has no hook for.
+//! Token rewrites, for the clauses that the parser library lacks and has no hook for.
 //!
 //! The result prints as SQL of the same meaning, and every token keeps its position in the text.
 //!

@@ -1,7 +1,7 @@
 //! Integer divisions whose fraction analysis would keep or drop, unlike PostgreSQL. The plans have not been analyzed.
 //!
 //! Analysis takes elements of series and lists, and columns of outer queries, for bigints. It also merges the unsigned result of
-//! `cardinality` and a signed integer into a decimal. Deployed definitions depend on both, so the corrections come before analysis.
+//! `cardinality` and a signed integer into a decimal. Deployed definitions depend on both, so the divisions are corrected before analysis.
 
 use super::integer_type::{is_exactly_numeric, is_numeric};
 use super::plans::rewrite_expressions;

@@ -78,26 +78,6 @@ pub(super) fn is_exactly_numeric(expr: &Expr, inputs: &[&LogicalPlan], root: &Lo
     (!tracer.has_other_types).then_some(ty == IntegerType::Numeric)
 }
 
-/// Names an integer division to which release 0.2.0 gave a fraction, if a plan has one. The plan has not been analyzed.
-pub(crate) fn division_repair(plan: &LogicalPlan) -> Option<&'static str> {
-    let is_corrected = |expr: &Expr, inputs: &[&LogicalPlan]| {
-        matches!(expr, Expr::BinaryExpr(binary) if binary.op == Operator::Divide)
-            && type_of(expr, inputs).is_none_or(|ty| ty.is_integer())
-            && Tracer::default().expr(expr, inputs) == IntegerType::Numeric
-            && !is_numeric(expr, inputs)
-    };
-    let mut found = false;
-    // The closures never fail.
-    let _ = plan.apply_plans(|node| {
-        let inputs = node.inputs();
-        node.apply_exprs(|expr| {
-            found |= expr.exists(|part| Ok(is_corrected(part, &inputs)))?;
-            Ok(TreeNodeRecursion::Continue)
-        })
-    });
-    found.then_some("the division of a sum of 32-bit integers, such as date differences")
-}
-
 fn type_of(expr: &Expr, inputs: &[&LogicalPlan]) -> Option<DataType> {
     inputs.iter().find_map(|input| expr.get_type(input.schema().as_ref()).ok()).or_else(|| expr.get_type(&DFSchema::empty()).ok())
 }

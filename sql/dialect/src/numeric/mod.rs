@@ -9,14 +9,13 @@
 //! - `zeros` makes `-0` equal to `0`, as a part of the lowering.
 //!
 //! The functions are in `arithmetic`, `casts`, `rounding`, `math` and `aggregates`. They build on `function`, `types`, `decimal`,
-//! `float` and `plans`. `corrections` finds the constructs of older plans whose values these modules change.
+//! `float` and `plans`.
 //! `formatting` has `to_char` and `to_number`, with the number templates of `template`. `internal` lists the functions of rewrites.
 
 mod aggregates;
 mod arithmetic;
 mod casts;
 mod coercion;
-mod corrections;
 mod decimal;
 mod division;
 mod float;
@@ -44,11 +43,10 @@ pub use aggregates::{
     ExactFloatSum, ExactMoments, exact_float_sum, exact_moments_state, exact_sum_state, exact_variance, is_exact_sum, is_exact_variance,
     make_sums_exact,
 };
-pub(crate) use corrections::corrections;
 pub(crate) use division::{UNSIGNED_FUNCTIONS, correct_divisions, has_wrong_division, merges_signs};
 pub use float::{parse as parse_float, to_text as float_text};
 pub use integer_type::{IntegerType, integer_type};
-pub(crate) use integer_type::{declared_integer_type, division_repair, is_numeric, typed_series};
+pub(crate) use integer_type::{declared_integer_type, is_numeric, typed_series};
 pub(crate) use internal::internal_functions;
 pub use internal::{fixed_type, functions_of_type};
 pub(crate) use plans::rewrite_expressions;

@@ -27,7 +27,7 @@ struct WideSeries {
     mark: Expr,
 }
 
-/// The fingerprints of deployed definitions contain this text.
+/// The fingerprint of a definition takes the arguments of the series from this text.
 impl fmt::Debug for WideSeries {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&self.rows, f)

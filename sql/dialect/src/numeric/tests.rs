@@ -1,7 +1,5 @@
 //! Queries with PostgreSQL's answers. A quotient may show a different number of digits, and `deviations` has the other differences.
 
-use super::corrections::corrections;
-use crate::SqlVersion;
 use crate::testing::{analyzed, check, rows, session};
 use datafusion::common::ScalarValue;
 use datafusion::execution::session_state::SessionStateBuilder;
@@ -35,14 +33,14 @@ async fn a_decimal_that_meets_a_float_becomes_a_float() {
 
 #[tokio::test]
 async fn a_float_column_is_compared_without_a_cast() {
-    let plan = analyzed("select f from (values (1::float8), (20::float8)) t(f) where f > 19.99", SqlVersion::V2).await;
-    let optimized = session(SqlVersion::V2).optimize(&plan).unwrap().display_indent().to_string();
+    let plan = analyzed("select f from (values (1::float8), (20::float8)) t(f) where f > 19.99").await;
+    let optimized = session().optimize(&plan).unwrap().display_indent().to_string();
     assert!(optimized.contains("> Float64(19.99)") && !optimized.contains("Decimal"), "{optimized}");
 }
 
 #[tokio::test]
 async fn partial_states_merge() {
-    let session = session(SqlVersion::V2);
+    let session = session();
     let config = session.config().clone().with_target_partitions(3).with_batch_size(16);
     let state = SessionStateBuilder::new_from_existing(session).with_config(config).build();
     let sql = "select count(*) from (select sum(n) as s, avg(n) as a, var_pop(n) as v, sum(distinct n % 3) as d, count(n) as c \
@@ -74,10 +72,6 @@ async fn a_sum_of_results_with_32_bits_in_postgresql_divides_without_a_fraction(
     for value in values.split("; ") {
         let (narrow, wide) = (quotient(value), quotient(&format!("({value})::bigint")));
         check(&[(&narrow, "true"), (&wide, "false")]).await;
-        for (sql, count) in [(narrow, 1), (wide, 0)] {
-            let repairs = crate::resolve::repairs(&crate::testing::session(SqlVersion::V2), &sql).await.unwrap();
-            assert_eq!(repairs.iter().filter(|phrase| phrase.contains("division")).count(), count, "{sql}");
-        }
     }
     check(&[("select sum(g) / 1000 from (select grouping(x) as g from (values (1)) t(x) group by rollup(x)) u", "0")]).await;
 }
@@ -101,23 +95,6 @@ async fn windows() {
     let long_frame = "select sum(case when n = 1 then 1e17 else 1 end::float8) over (order by n rows 49 preceding) \
                       from generate_series(1, 120) t(n) order by n";
     assert!(rows(long_frame).await[50..].iter().all(|row| row[0] == "50.0"));
-}
-
-#[tokio::test]
-async fn old_plans_report_corrected_constructs() {
-    let cases: [(&str, &[&str]); 7] = [
-        ("n + 1, f * 1.5, n / 2", &[]),
-        ("n / 100.0", &["arithmetic with decimal literals"]),
-        ("sum(n) / count(*)", &["division of a sum of bigints"]),
-        ("f::bigint", &["rounding in casts to integers"]),
-        ("f::text", &["casts of floats to text"]),
-        ("avg(n), avg(f)", &["avg of integers and decimals"]),
-        ("sum(f) over (order by n rows 1 preceding)", &["float aggregates over sliding frames"]),
-    ];
-    for (select, expected) in cases {
-        let plan = analyzed(&format!("select {select} from (values (1::bigint, 1::float8)) t(n, f)"), SqlVersion::V1).await;
-        assert_eq!(corrections(&plan), expected, "{select}");
-    }
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Bounds on the size and depth of a statement, so that planning it fits in [`STACK_BYTES`].
 
+use crate::WarehouseDialect;
 use crate::traversal::Visit;
-use crate::{SqlVersion, WarehouseDialect};
 use common::{Error, Reason, Result};
 use datafusion::sql::sqlparser::ast::{Expr, Query, SetExpr, Statement, TableFactor, Visitor};
 use datafusion::sql::sqlparser::keywords::Keyword;
@@ -34,7 +34,7 @@ pub(super) fn check_text(sql: &str) -> Result<()> {
         return Ok(());
     }
     // The parser reports what does not tokenize.
-    let Ok(tokens) = Tokenizer::new(&WarehouseDialect(SqlVersion::V2), sql).tokenize_with_location() else { return Ok(()) };
+    let Ok(tokens) = Tokenizer::new(&WarehouseDialect, sql).tokenize_with_location() else { return Ok(()) };
     check_types(&tokens)?;
     // `chain` counts tokens since the last comma, plus those of the enclosing expressions at each open bracket.
     let (mut enclosing, mut chain, mut set_operations) = (Vec::new(), 0, 0);

@@ -1,6 +1,7 @@
 //! Lists and functions that give lists in FROM: each element is a row, with the name that PostgreSQL gives it.
 
-use super::macros::{expand, plain_arg};
+use super::macros::plain_arg;
+use crate::grammar::template::expand;
 use crate::traversal::visit_expressions;
 use common::Result;
 use datafusion::sql::sqlparser::ast::{

@@ -4,8 +4,7 @@
 //! know.
 
 use super::patterns;
-use crate::grammar::template::expand_in;
-use crate::{SqlVersion, WarehouseDialect};
+use crate::grammar::template::expand;
 use common::{Reason, Result};
 use datafusion::execution::session_state::SessionState;
 use datafusion::sql::sqlparser::ast::{
@@ -46,23 +45,14 @@ const MACROS: [(&str, usize, &str); 29] = [
     ("zeroifnull", 1, "coalesce($1, 0)"),
 ];
 
-/// Macros whose expansion depends on their arguments.
-const COMPUTED_MACROS: [&str; 4] = ["date_diff", "datediff", "dateadd", "listagg"];
-
 /// Units of time that calls may name.
 const UNITS: [&str; 8] = ["second", "minute", "hour", "day", "week", "month", "quarter", "year"];
 
-/// The functions that are defined here.
-pub(super) fn names() -> impl Iterator<Item = &'static str> {
-    MACROS.iter().map(|(name, ..)| *name).chain(COMPUTED_MACROS)
-}
-
-/// Whether an expression calls a function of a version 2 session. Such a function takes precedence over macros and rejections.
+/// Whether an expression calls a function of the session. Such a function takes precedence over macros and rejections.
 pub(super) fn is_provided(state: &SessionState, expr: &Expr) -> bool {
     let Expr::Function(call) = expr else { return false };
     let name = call.name.to_string().to_ascii_lowercase();
-    SqlVersion::of(state.config_options()) == SqlVersion::V2
-        && (state.scalar_functions().contains_key(&name) || state.aggregate_functions().contains_key(&name))
+    state.scalar_functions().contains_key(&name) || state.aggregate_functions().contains_key(&name)
 }
 
 /// What an expression stands for, if it is a call of a function that is defined here.
@@ -88,11 +78,6 @@ pub(super) fn written(expr: &Expr) -> Result<Option<Expr>> {
             found.map(|(_, _, meaning)| expand(meaning, &args)).transpose()
         }
     }
-}
-
-/// Expands a template that both SQL versions use. It is parsed as version 1, whose plans never change.
-pub(super) fn expand(meaning: &str, args: &[&Expr]) -> Result<Expr> {
-    expand_in(&WarehouseDialect(SqlVersion::V1), meaning, args)
 }
 
 /// The arguments of a call that has nothing but arguments.

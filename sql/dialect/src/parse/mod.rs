@@ -24,11 +24,9 @@ mod times;
 mod unsupported;
 mod views;
 
-use crate::SqlVersion;
 pub use crate::messages::{is_planner_fault, is_unterminated, line_and_column, reason_of, refusal};
 use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::optimizer::Optimizer;
-use datafusion::prelude::SessionContext;
 pub use limits::MAX_SQL_BYTES;
 pub use limits::STACK_BYTES;
 pub(crate) use statement::lower;
@@ -43,11 +41,6 @@ pub use views::{redirect_views, with_views};
 /// The rule before which [`predicates`] are looked at: it knows them in conditions alone.
 const DECORRELATION: &str = "decorrelate_predicate_subquery";
 
-/// Makes an empty session of any SQL version. Sessions have it as a configuration extension, so that the compiler can make one of the
-/// other version when a definition first needs it.
-#[derive(Clone, Copy, Debug)]
-pub struct SessionFactory(pub fn(SqlVersion) -> common::Result<SessionContext>);
-
 /// The rules that sessions need beside DataFusion's for what [`parse`] lets through.
 #[must_use]
 pub fn with_rules(mut session: SessionStateBuilder) -> SessionStateBuilder {
@@ -56,9 +49,4 @@ pub fn with_rules(mut session: SessionStateBuilder) -> SessionStateBuilder {
     let at = rules.iter().position(|rule| rule.name() == DECORRELATION).unwrap_or_default();
     rules.insert(at, Arc::new(predicates::DecorrelateProjections));
     session.with_analyzer_rule(Arc::new(laterals::InlineLaterals)).with_optimizer_rules(rules)
-}
-
-/// Functions that are read as others, or refused with what to write, by name; a session should have none of them.
-pub fn names() -> impl Iterator<Item = &'static str> {
-    macros::names().chain(unsupported::names())
 }

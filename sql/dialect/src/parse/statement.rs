@@ -2,9 +2,9 @@
 //! it has.
 
 use super::{chains, limits, lists, macros, times, unsupported};
+use crate::WarehouseDialect;
 use crate::messages::{MissingSyntax, missing_syntax, refusal};
 use crate::traversal::VisitMut;
-use crate::{SqlVersion, WarehouseDialect};
 use common::{Error, Reason, Result};
 use datafusion::error::DataFusionError;
 use datafusion::execution::session_state::SessionState;
@@ -12,7 +12,7 @@ use datafusion::sql::parser::{DFParserBuilder, Statement};
 use datafusion::sql::sqlparser::ast::{Expr, Query, Select, Statement as SqlStatement, TableFactor, VisitorMut};
 use std::ops::ControlFlow;
 
-/// Reads one statement for [`crate::resolve::plan`], under the session's [`SqlVersion`].
+/// Reads one statement for [`crate::resolve::plan`], which lowers it once its names are resolved.
 ///
 /// # Errors
 /// `InvalidArgument`: it does not parse, is not one, or has something that cannot be computed, with what to write instead.
@@ -35,19 +35,13 @@ pub fn parse(state: &SessionState, sql: &str) -> Result<Statement> {
 pub fn parse_with(state: &SessionState, sql: &str, prepare: impl FnOnce(&mut Statement)) -> Result<Statement> {
     let mut statement = parse_as_written(state, sql)?;
     prepare(&mut statement);
-    // A query of version 2 is lowered once its names are resolved.
-    if SqlVersion::of(state.config_options()).is_v1() {
-        lower(state, &mut statement)?;
-    }
     Ok(statement)
 }
 
 /// Rewrites the constructs that DataFusion's planner lacks, or rejects them.
 pub(crate) fn lower(state: &SessionState, statement: &mut Statement) -> Result<()> {
     if let Some(sql) = inner(statement) {
-        if SqlVersion::of(state.config_options()) == SqlVersion::V2 {
-            crate::rewrite(sql)?;
-        }
+        crate::rewrite(sql)?;
         if let ControlFlow::Break(wrong) = sql.visit(&mut StatementRewriter(state)) {
             return Err(wrong);
         }
@@ -59,7 +53,7 @@ pub(crate) fn lower(state: &SessionState, statement: &mut Statement) -> Result<(
 pub fn parse_as_written(state: &SessionState, sql: &str) -> Result<Statement> {
     limits::check_text(sql)?;
     let limit = state.config_options().sql_parser.recursion_limit.get();
-    let dialect = WarehouseDialect(SqlVersion::of(state.config_options()));
+    let dialect = WarehouseDialect;
     let tokens = crate::grammar::tokenize(&dialect, sql).map_err(|e| unread(&e.into()))?;
     let parser = DFParserBuilder::new(tokens).with_dialect(&dialect).with_recursion_limit(limit).build();
     let mut statements = parser.and_then(|mut parser| parser.parse_statements()).map_err(|e| unread(&e))?;
@@ -69,9 +63,7 @@ pub fn parse_as_written(state: &SessionState, sql: &str) -> Result<Statement> {
     if let Some(sql) = inner(&mut statement) {
         chains::balance(sql);
         limits::check_depth(sql)?;
-        if !dialect.0.is_v1() {
-            crate::grammar::flatten_sets(sql)?;
-        }
+        crate::grammar::flatten_sets(sql)?;
     }
     Ok(statement)
 }
@@ -106,7 +98,7 @@ impl VisitorMut for StatementRewriter<'_> {
     }
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
-        refuse(unsupported::in_select(select, SqlVersion::of(self.0.config_options())))
+        refuse(unsupported::in_select(select))
     }
 
     fn pre_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Error> {
@@ -115,7 +107,6 @@ impl VisitorMut for StatementRewriter<'_> {
         }
         if let TableFactor::UNNEST { array_exprs, .. } = table
             && array_exprs.len() > 1
-            && !SqlVersion::of(self.0.config_options()).is_v1()
             && let Err(wrong) = crate::relational::distinguish_lists(array_exprs)
         {
             return ControlFlow::Break(wrong);

@@ -1,7 +1,7 @@
 //! The text of queries: window ends put in for their placeholders, and results kept to some windows.
 
+use crate::WarehouseDialect;
 use crate::traversal::{visit_expressions_mut, visit_relations_mut};
-use crate::{SqlVersion, WarehouseDialect};
 use common::time::Micros;
 use common::{Reason, Result};
 use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectName, ObjectNamePart};
@@ -66,7 +66,7 @@ pub fn without_semicolon(sql: &str) -> &str {
     if !sql.contains(';') {
         return sql;
     }
-    let Ok(tokens) = Tokenizer::new(&WarehouseDialect(SqlVersion::V2), sql).tokenize_with_location() else { return sql };
+    let Ok(tokens) = Tokenizer::new(&WarehouseDialect, sql).tokenize_with_location() else { return sql };
     let tail = tokens.iter().rev().take_while(|t| matches!(t.token, Token::Whitespace(_) | Token::SemiColon));
     tail.filter(|t| t.token == Token::SemiColon).last().map_or(sql, |t| sql[..offset_of(sql, t.span.start)].trim_end())
 }
@@ -125,9 +125,9 @@ pub fn within(sql: &str, column: &str, date: bool, start: Micros, end: Micros) -
 ///
 /// # Errors
 /// `InvalidArgument` if the SQL does not parse.
-pub fn rename_tables(sql: &str, version: SqlVersion, renamed: impl Fn(&str) -> Option<String>) -> Result<String> {
+pub fn rename_tables(sql: &str, renamed: impl Fn(&str) -> Option<String>) -> Result<String> {
     let wrong = |e| Reason::SyntaxError.error(format!("SQL does not parse: {e}"));
-    let mut statements = crate::grammar::parse_statements(version, sql).map_err(wrong)?;
+    let mut statements = crate::grammar::parse_statements(sql).map_err(wrong)?;
     let other = |parts: &[&Ident]| match parts {
         [dataset, name] => renamed(&format!("{}.{}", dataset.value, name.value)),
         _ => None,
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn tables_are_renamed_wherever_they_are_named() {
         let renamed = |name: &str| (name == "core.users").then(|| "core__dev.users".to_owned());
-        let of = |sql: &str| rename_tables(sql, SqlVersion::V2, renamed).unwrap();
+        let of = |sql: &str| rename_tables(sql, renamed).unwrap();
         assert_eq!(of("select core.users.id from core.users"), "SELECT core__dev.users.id FROM core__dev.users");
         let sql = of("with u as (select * from core.users as core) select core.users, '$window_start core.users' from u core \
                       where at >= $window_start and exists (select 1 from raw.users join core.users on true)");

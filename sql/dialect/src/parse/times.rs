@@ -1,6 +1,6 @@
 //! Times as people mean them, where the planner takes them otherwise without a word.
 
-use super::macros::expand;
+use crate::grammar::template::expand;
 use datafusion::arrow::datatypes::{DataType, IntervalMonthDayNano};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};

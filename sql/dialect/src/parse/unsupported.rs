@@ -3,22 +3,20 @@
 //! Each check takes a syntax node and returns an error message with an alternative.
 
 use crate::traversal::visit_expressions;
-use crate::version::SqlVersion;
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, JoinOperator, Query, Select, SetExpr, SetOperator, SetQuantifier, TableFactor, WindowType,
 };
 use std::ops::ControlFlow;
 
-/// The advice for an `ASOF JOIN` of version 1, or without a condition.
-pub(super) const ASOF: &str = "ASOF JOIN needs SQL version 2 and a condition, as in a ASOF JOIN b ON a.id = b.id AND a.at >= b.at";
+/// The advice for an `ASOF JOIN` without a condition.
+pub(super) const ASOF: &str = "ASOF JOIN needs a condition, as in a ASOF JOIN b ON a.id = b.id AND a.at >= b.at";
 /// What to write in place of `EXCLUDE` in a window frame.
-pub(super) const FRAME_EXCLUSION: &str = "EXCLUDE in a window frame needs SQL version 2 and a preceding bound; otherwise subtract the row, as in sum(x) OVER (…) - x, or end the frame at 1 PRECEDING";
+pub(super) const FRAME_EXCLUSION: &str = "EXCLUDE in a window frame needs a preceding bound; otherwise subtract the row, as in sum(x) OVER (…) - x, or end the frame at 1 PRECEDING";
 const ROW_FUNCTION: &str =
     "LATERAL with a function: unnest the list that it gives, as in FROM t, unnest(string_to_array(t.tags, ',')) AS u(tag)";
 
-/// Functions of other databases, each with its replacement. An entry does not apply where SQL version 2 has the function.
-const UNSUPPORTED_FUNCTIONS: [(&str, &str); 25] = [
-    ("age", "age under SQL version 2, or a - b for the time between them in days"),
+/// Functions of other databases, each with its replacement. An entry does not apply where the session has the function.
+const UNSUPPORTED_FUNCTIONS: [(&str, &str); 23] = [
     ("dayname", "to_char(at, '%A')"),
     ("dayofweek", "extract(dow from at), where Sunday is 0"),
     ("farm_fingerprint", "md5(cast(id as text)) if any stable hash will do; it gives other values, as text"),
@@ -40,7 +38,6 @@ const UNSUPPORTED_FUNCTIONS: [(&str, &str); 25] = [
     ("strptime", "to_timestamp(text, '%Y-%m-%d %H:%M')"),
     ("timestamp_diff", "trunc(extract(epoch from later - earlier) / 3600) for whole hours"),
     ("timestamp_trunc", "date_trunc('hour', at)"),
-    ("to_number", "to_number under SQL version 2, or cast(text as decimal(38, 2)) after removing separators and symbols"),
     ("to_varchar", "cast(x as text), or to_char(at, 'YYYY-MM-DD')"),
     ("try_to_number", "try_cast(text as decimal(38, 2)) with the scale that you need"),
 ];
@@ -61,14 +58,12 @@ fn in_set(body: &SetExpr) -> Option<&'static str> {
     }
 }
 
-pub(super) fn in_select(select: &Select, version: SqlVersion) -> Option<String> {
+pub(super) fn in_select(select: &Select) -> Option<String> {
     let joined = |wrong: fn(&JoinOperator) -> bool| select.from.iter().flat_map(|t| &t.joins).any(|join| wrong(&join.join_operator));
     let found = if !select.lateral_views.is_empty() {
         "LATERAL VIEW: write FROM t, unnest(t.list) AS u(element)"
     } else if select.top.is_some() {
         "TOP: write LIMIT"
-    } else if version.is_v1() && joined(|join| matches!(join, JoinOperator::AsOf { .. })) {
-        ASOF
     } else if joined(|join| matches!(join, JoinOperator::Semi(_) | JoinOperator::Anti(_))) {
         "SEMI JOIN and ANTI JOIN: write LEFT SEMI JOIN or LEFT ANTI JOIN"
     } else if names_a_window(select) {
@@ -118,11 +113,6 @@ pub(super) fn in_expr(expr: &Expr, provided: bool) -> Option<String> {
         },
         _ => None,
     }
-}
-
-/// The functions that are refused by name.
-pub(super) fn names() -> impl Iterator<Item = &'static str> {
-    UNSUPPORTED_FUNCTIONS.iter().map(|(name, _)| *name)
 }
 
 fn elsewhere(name: &str) -> Option<String> {

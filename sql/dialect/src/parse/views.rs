@@ -3,7 +3,6 @@
 //! Each view becomes one top-level `WITH` entry outside the reading query, so the names inside the two cannot collide.
 
 use super::text::offset_of;
-use crate::SqlVersion;
 use crate::traversal::Visit;
 use common::{Error, Reason, Result};
 use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectNamePart, TableFactor, Visitor};
@@ -22,10 +21,7 @@ pub struct Redirected {
 /// # Errors
 /// `InvalidArgument` if the SQL does not parse.
 pub fn redirect_views(sql: &str, is_view: &dyn Fn(&str) -> bool) -> Result<Redirected> {
-    // Both versions find the same references.
-    let parse = |version| crate::grammar::parse_statements(version, sql);
-    let statements = parse(SqlVersion::V2).or_else(|_| parse(SqlVersion::V1));
-    let statements = statements.map_err(|e| Reason::SyntaxError.error(format!("SQL does not parse: {e}")))?;
+    let statements = crate::grammar::parse_statements(sql).map_err(|e| Reason::SyntaxError.error(format!("SQL does not parse: {e}")))?;
     let mut finder = ReferenceFinder { is_view, edits: Vec::new(), references: Vec::new() };
     let _ = Visit::visit(&statements, &mut finder);
     finder.edits.sort_by_key(|(span, _)| (span.start.line, span.start.column));

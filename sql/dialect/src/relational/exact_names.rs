@@ -22,7 +22,7 @@ pub(super) fn function() -> ScalarUDF {
 ///
 /// # Errors
 /// If DataFusion cannot rebuild the expression.
-pub fn exact_text(expr: &Expr) -> Result<Option<String>> {
+fn exact_text(expr: &Expr) -> Result<Option<String>> {
     let marked = expr.clone().transform_up(|parent| {
         let Some(outer) = precedence(&parent) else { return Ok(Transformed::no(parent)) };
         let (is_binary, mut is_first) = (matches!(parent, Expr::BinaryExpr(_)), true);

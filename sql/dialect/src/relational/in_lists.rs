@@ -85,7 +85,7 @@ impl OptimizerRule for CompareComputedElements {
 }
 
 /// Whether the expressions of one plan node have an `IN` list that passes `test`.
-pub(super) fn has_list(node: &LogicalPlan, test: impl Fn(&InList) -> bool) -> bool {
+fn has_list(node: &LogicalPlan, test: impl Fn(&InList) -> bool) -> bool {
     let contains = |expr: &Expr| expr.exists(|e| Ok(matches!(e, Expr::InList(list) if test(list)))).unwrap_or(true);
     let search = node.apply_exprs(|e| Ok(if contains(e) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue }));
     matches!(search, Ok(TreeNodeRecursion::Stop))
@@ -113,7 +113,7 @@ fn balanced(mut terms: Vec<Expr>, op: Operator) -> Expr {
 }
 
 /// Whether the expressions of one plan node have lists that must not be merged.
-pub(super) fn has_unsafe_merge(node: &LogicalPlan) -> bool {
+fn has_unsafe_merge(node: &LogicalPlan) -> bool {
     let contains = |expr: &Expr| expr.exists(|e| Ok(matches!(e, Expr::BinaryExpr(pair) if is_unsafe(pair)))).unwrap_or(false);
     if let LogicalPlan::Filter(filter) = node {
         // A filter treats null as false, so its conjuncts may be merged if their lists hold only constants.

@@ -9,10 +9,8 @@
 //! - `null_safe_joins` keeps `=` and `IS NOT DISTINCT FROM` apart when joins are reordered.
 //! - `exact_names` tells apart the expressions to which DataFusion gives the same name.
 //! - `row_order` passes the order of a subquery on to the outer query.
-//! - `corrections` finds the affected constructs in plans of version 1, and `unguarded` those in plans of release 0.2.0.
 
 mod asof;
-mod corrections;
 mod exact_names;
 mod grouping_sets;
 mod guards;
@@ -25,25 +23,21 @@ mod subqueries;
 mod syntax;
 #[cfg(test)]
 mod tests;
-mod unguarded;
 
 use crate::parts::Parts;
 pub use asof::{ASOF_ROW, AsofIndex, dependency_join_type, is_asof_join};
 pub(crate) use asof::{MARKER as ASOF_MARKER, row_function as asof_function};
-use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Statement;
-pub use exact_names::exact_text;
 pub use grouping_sets::expand as expand_grouping_sets;
 pub use guards::HidePropertiesExec;
 pub(crate) use guards::mark_grouped;
 pub(crate) use in_lists::UNMERGED;
 pub use multisets::is_copy_number;
-pub(crate) use row_order::{loses_order, order_correction};
+pub(crate) use row_order::loses_order;
 use std::sync::Arc;
 pub(crate) use subqueries::single_row_function;
 pub(crate) use syntax::build;
 pub(crate) use syntax::distinguish_lists;
-pub(crate) use unguarded::unguarded;
 
 pub(crate) fn install(parts: &mut Parts) {
     parts.options.push(|options| options.sql_parser.enable_subquery_sort_elimination = false);
@@ -68,8 +62,4 @@ pub(crate) fn rewrite(statement: &mut Statement) -> common::Result<()> {
 
 pub(crate) fn finish(statement: &mut Statement) -> common::Result<()> {
     syntax::finish(statement)
-}
-
-pub(crate) fn corrections(plan: &LogicalPlan) -> Vec<&'static str> {
-    [corrections::find(plan), unguarded(plan)].concat()
 }

@@ -10,7 +10,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Operator, binary_expr};
 use datafusion::optimizer::extract_equijoin_predicate::ExtractEquijoinPredicate;
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
-pub(super) fn has_null_safe_key(condition: &Expr) -> bool {
+fn has_null_safe_key(condition: &Expr) -> bool {
     split_conjunction(condition).into_iter().any(|e| matches!(e, Expr::BinaryExpr(pair) if pair.op == Operator::IsNotDistinctFrom))
 }
 

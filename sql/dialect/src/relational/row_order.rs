@@ -5,7 +5,7 @@
 //! A sort that nothing depends on is removed.
 //!
 //! - `chain` finds the sort below an operator, and passes its keys up.
-//! - `reports` finds the plans that lose an order, and those whose order differs in version 1.
+//! - `reports` finds the plans that lose an order.
 
 mod chain;
 mod reports;
@@ -20,8 +20,7 @@ use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::AnalyzerRule;
-pub(super) use reports::sorts_by_shadowing_alias;
-pub(crate) use reports::{loses_order, order_correction};
+pub(crate) use reports::loses_order;
 use std::sync::Arc;
 
 /// It requires that the planner keeps the sorts of subqueries.

@@ -32,12 +32,10 @@ use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{Expr, LogicalPlan, check_subquery_expr};
 use datafusion::optimizer::{AnalyzerRule, OptimizerConfig, OptimizerRule};
 use domain::Names;
-pub(super) use joins::is_misjoined_lateral;
-pub(super) use limits::only_skips;
-pub(super) use nullability::hides_null;
+use limits::only_skips;
 pub(super) use scope::free_columns;
 use scope::{has_subquery, map_named, record_references, subquery_exprs, subquery_of};
-use shapes::{is_native_condition, is_plain_filter, needs_join};
+use shapes::{is_native_condition, needs_join};
 pub(crate) use single_row::function as single_row_function;
 use std::sync::Arc;
 use values::Joiner;
@@ -176,24 +174,4 @@ fn in_join(join: &Join, names: &Names<'_>) -> Result<LogicalPlan> {
         return Ok(in_filter(node, names)?.unwrap_or(filtered));
     }
     joins::in_outer_join(join, names)
-}
-
-/// The subqueries of one node that version 1 may compute wrongly, as phrases.
-pub(super) fn changed_results(node: &LogicalPlan) -> Vec<&'static str> {
-    let suspects = match node {
-        LogicalPlan::Filter(filter) => {
-            split_conjunction_owned(filter.predicate.clone()).into_iter().filter(|e| !is_native_condition(e)).collect()
-        }
-        LogicalPlan::Projection(_) | LogicalPlan::Join(_) if !subquery_exprs(node).is_empty() => node.expressions(),
-        _ => Vec::new(),
-    };
-    let has = |test: fn(&Expr) -> bool| suspects.iter().any(|expr| expr.exists(|e| Ok(test(e))).unwrap_or(false));
-    let mut found = Vec::new();
-    if matches!(node, LogicalPlan::Filter(_)) && has(|e| matches!(e, Expr::InSubquery(_))) {
-        found.push("IN and NOT IN subqueries with nulls");
-    }
-    if has(|e| subquery_of(e).is_some_and(|query| !is_plain_filter(&query.subquery) && !shapes::is_native_scalar(e))) {
-        found.push("correlated subqueries with aggregates or limits");
-    }
-    found
 }

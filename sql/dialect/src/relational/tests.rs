@@ -1,6 +1,5 @@
 //! Queries on two small tables with nulls. The expected rows are PostgreSQL's.
 
-use crate::SqlVersion;
 use crate::testing::{analyzed, check};
 
 const TABLES: &str = "with a(k, x) as (values (1, 1), (1, 2), (2, null), (3, 3), (null, 4)), \
@@ -68,28 +67,13 @@ async fn deep_nesting_does_not_take_exponential_time() {
 }
 
 #[tokio::test]
-async fn common_subqueries_keep_their_plan_and_are_not_reported() {
+async fn common_subqueries_keep_their_plan() {
     for query in [
         "select x from a where exists (select 1 from b where b.k = a.k and b.y <> a.x)",
         "select x from a where k in (select k from b) and x not in (select y from b)",
         "select x from a where x < (select max(y) from b where b.k = a.k)",
     ] {
         let sql = format!("{TABLES} {query}");
-        assert!(analyzed(&sql, SqlVersion::V2).await.to_string().contains("Subquery:"), "{query}");
-        assert_eq!(super::corrections(&analyzed(&sql, SqlVersion::V1).await), Vec::<&str>::new(), "{query}");
-    }
-}
-
-#[tokio::test]
-async fn corrected_constructs_are_reported() {
-    for (query, phrase) in [
-        ("select x from a where x not in (select y from b) or x = 3", "IN and NOT IN subqueries with nulls"),
-        ("select x from a where exists (select count(*) from b where b.k = a.k)", "correlated subqueries with aggregates or limits"),
-        ("select k from a full join b using (k)", "the USING column of an outer join"),
-        ("select (k, x) = (1, 2) from a", "row comparisons with nulls"),
-        ("select x in (1, 2) and x in (3, 4) from a", "several IN lists on one value"),
-    ] {
-        let found = super::corrections(&analyzed(&format!("{TABLES} {query}"), SqlVersion::V1).await);
-        assert!(found.contains(&phrase), "{query}: {found:?}");
+        assert!(analyzed(&sql).await.to_string().contains("Subquery:"), "{query}");
     }
 }

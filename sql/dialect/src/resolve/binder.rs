@@ -3,7 +3,6 @@
 use super::edits::Edits;
 use super::nodes::{as_reference, unique};
 use super::provider::Provider;
-use super::repair::Repair;
 use super::scope::{Clause, Column, Cte, Level, Origin, Output};
 use common::{Error, Reason, Result};
 use datafusion::common::ScalarValue;
@@ -25,17 +24,6 @@ pub(super) struct Binder<'a> {
     pub records: Vec<Expr>,
     /// Whether a rewrite would show in the names that the planner gives to result columns, so that these need aliases.
     pub has_renamed: bool,
-    pub repairs: BTreeSet<Repair>,
-    /// Whether the statement builds JSON, and whether it passes JSON through a construct of [`Repair::JsonType`].
-    pub builds_json: bool,
-    pub passes_json: bool,
-    /// For [`Repair::ColumnOrder`]: whether a join moves a merged column that release 0.2.0 left in place, whether `*` lists a merged
-    /// column, and whether anything depends on the positions of columns.
-    pub moves_columns: bool,
-    pub lists_merged_columns: bool,
-    pub reads_positions: bool,
-    /// Whether the caller reads `repairs`. Some of them cost type lookups that planning does not need.
-    pub finds_repairs: bool,
     /// The planned names of the relations that a column of a subquery shadows.
     pub shadowed: BTreeSet<String>,
     /// The edits that make the names of the query explicit, if the caller reads them.
@@ -53,13 +41,6 @@ impl<'a> Binder<'a> {
             subqueries: HashMap::new(),
             records: Vec::new(),
             has_renamed: false,
-            repairs: BTreeSet::new(),
-            builds_json: false,
-            passes_json: false,
-            moves_columns: false,
-            lists_merged_columns: false,
-            reads_positions: false,
-            finds_repairs: false,
             shadowed: BTreeSet::new(),
             edits: None,
         }
@@ -111,10 +92,6 @@ impl<'a> Binder<'a> {
 
     pub(super) fn is_local_column(&self, expr: &Expr) -> bool {
         self.bound_column(expr).is_some_and(|(depth, _)| depth == self.depth())
-    }
-
-    pub(super) fn repair_if(&mut self, applies: bool, repair: Repair) {
-        self.repairs.extend(applies.then_some(repair));
     }
 }
 

@@ -1,7 +1,7 @@
 //! Edits of a query's text. The binder collects them by position, and everything between them stays as it was written.
 
+use crate::WarehouseDialect;
 use crate::parse::offset_of;
-use crate::{SqlVersion, WarehouseDialect};
 use datafusion::sql::sqlparser::ast::Spanned;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::Parser;
@@ -40,7 +40,7 @@ impl Edits {
 
     /// The syntax tree has no positions of keywords and parentheses, so the right side of each natural join is parsed again.
     fn join_edits(&self, sql: &str) -> Option<Vec<(Span, String)>> {
-        let (dialect, mut edits) = (WarehouseDialect(SqlVersion::V2), Vec::new());
+        let (dialect, mut edits) = (WarehouseDialect, Vec::new());
         let tokens = if self.joins.is_empty() { Vec::new() } else { crate::grammar::tokenize(&dialect, sql).ok()? };
         let is = |token: &TokenWithSpan, keyword: Keyword| matches!(&token.token, Token::Word(word) if word.keyword == keyword);
         let is_written = |token: &&TokenWithSpan| !matches!(token.token, Token::Whitespace(_));

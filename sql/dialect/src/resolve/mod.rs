@@ -19,16 +19,14 @@ mod exact_integers;
 mod names;
 mod nodes;
 mod provider;
-mod repair;
 mod scope;
 #[cfg(test)]
 mod tests;
 mod types;
 mod value_type;
 
-use crate::parse::{lower, parse, refusal};
+use crate::parse::{lower, parse};
 use crate::time_zone::{Settings, take_settings};
-use crate::version::SqlVersion;
 use crate::{declared, time_zone};
 use binder::Binder;
 pub use clauses::{column_name, name_repeated_columns};
@@ -43,7 +41,6 @@ pub use exact_integers::with_exact_integers;
 use provider::Provider;
 pub use provider::table_references;
 use scope::Output;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// A planned statement.
@@ -51,7 +48,7 @@ use std::sync::Arc;
 pub struct Planned {
     /// The plan, before analysis.
     pub plan: LogicalPlan,
-    /// The columns of a version 2 query. Other statements have none.
+    /// The columns of a query. Other statements have none.
     pub columns: Vec<ResultColumn>,
     /// Whether the statement has named its own time zone, so that the session's does not apply.
     pub has_zone: bool,
@@ -83,7 +80,7 @@ pub async fn plan_query(state: &SessionState, statement: Statement, parameters: 
 }
 
 async fn plan_as(state: &SessionState, mut statement: Statement, parameters: &[ScalarValue], is_query: bool) -> Result<Planned> {
-    if SqlVersion::of(state.config_options()).is_v1() || query_of(&mut statement).is_none() {
+    if query_of(&mut statement).is_none() {
         return Ok(Planned { plan: state.statement_to_plan(statement).await?, columns: Vec::new(), has_zone: false });
     }
     let Settings { zone, has_exact_integers } = query_of(&mut statement).map(take_settings).transpose()?.unwrap_or_default();
@@ -106,28 +103,7 @@ async fn plan_as(state: &SessionState, mut statement: Statement, parameters: &[S
     Ok(Planned { plan: with_repeated_names(plan, &outputs)?, columns, has_zone })
 }
 
-/// The constructs of a version 2 query for which release 0.2.0 could compute wrong rows, as short phrases.
-///
-/// # Errors
-/// `InvalidArgument` if the query does not resolve. That release accepted some ambiguous names.
-pub async fn repairs(state: &SessionState, sql: &str) -> common::Result<BTreeSet<&'static str>> {
-    if SqlVersion::of(state.config_options()).is_v1() {
-        return Ok(BTreeSet::new());
-    }
-    let mut statement = parse(state, sql)?;
-    let provider = Provider::load(state, &statement).await.map_err(|e| refusal(&e))?;
-    let mut binder = Binder { finds_repairs: true, ..Binder::new(&provider, &[]) };
-    bind(&mut binder, &mut statement)?;
-    binder.repair_if(binder.moves_columns && binder.lists_merged_columns && binder.reads_positions, repair::Repair::ColumnOrder);
-    binder.repair_if(binder.builds_json && binder.passes_json, repair::Repair::JsonType);
-    let planned = SqlToRel::new(&provider).statement_to_plan(statement).map_err(|e| refusal(&e))?;
-    let division = crate::numeric::division_repair(&planned);
-    let analyzed = state.analyzer().execute_and_check(planned, state.config_options(), |_, _| {}).map_err(|e| refusal(&e))?;
-    let bound = binder.repairs.into_iter().map(repair::Repair::phrase).chain(division).chain(crate::functions::list_correction(&analyzed));
-    Ok(bound.chain(crate::relational::unguarded(&analyzed)).chain(crate::functions::json_search_repair(&analyzed)).collect())
-}
-
-/// A version 2 query in a form whose meaning no new column of its tables changes. `None` if it does not resolve, or has no such form.
+/// A query in a form whose meaning no new column of its tables changes. `None` if it does not resolve, or has no such form.
 ///
 /// Columns get the names of their tables, natural joins list their keys, and wildcards that decide which rows are equal list their columns.
 pub async fn with_explicit_names(state: &SessionState, sql: &str) -> Option<String> {

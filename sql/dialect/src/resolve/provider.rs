@@ -4,7 +4,6 @@ use crate::declared;
 use crate::numeric::typed_series;
 use crate::parts::type_planner;
 use crate::traversal::Visit;
-use crate::version::SqlVersion;
 use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::catalog::TableFunctionArgs;
 use datafusion::common::{DFSchema, DataFusionError, Result, TableReference, plan_datafusion_err};
@@ -24,7 +23,7 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, LazyLock};
 
 /// A session does not expose its type planner. All sessions of version 2 have this one.
-static TYPES: LazyLock<Arc<dyn TypePlanner>> = LazyLock::new(|| type_planner(crate::parts(SqlVersion::V2).type_planners));
+static TYPES: LazyLock<Arc<dyn TypePlanner>> = LazyLock::new(|| type_planner(crate::parts().type_planners));
 
 /// The tables that a statement reads, without its CTEs and table functions.
 ///

@@ -1,6 +1,5 @@
 //! Queries on three small tables. The expected rows are PostgreSQL's, and it rejects the queries that must fail.
 
-use crate::SqlVersion;
 use crate::testing::{analyzed, check, session};
 
 const TABLES: &str = "with a(k, x) as (values (1, 1), (1, 2), (2, null), (3, 3), (null, 4)), \
@@ -15,39 +14,15 @@ async fn rewrites_do_not_show_in_column_names() {
         ("select sum(x), count(*) from (select x from a)", vec!["sum(a.x)", "count(*)"]),
         ("select * from generate_series(1, 2), (select count(*) from a) s", vec!["value", "count(*)"]),
     ] {
-        let plan = analyzed(&format!("{TABLES} {query}"), SqlVersion::V2).await;
+        let plan = analyzed(&format!("{TABLES} {query}")).await;
         assert_eq!(plan.schema().fields().iter().map(|field| field.name()).collect::<Vec<_>>(), names, "{query}");
-    }
-}
-
-#[tokio::test]
-async fn only_the_constructs_that_were_wrong_need_a_repair() {
-    let state = session(SqlVersion::V2);
-    for (wrong, right) in [
-        ("select count(*) over (order by 0.5 range 0.25 preceding)", "select count(*) over (order by 0.5 range 0.2 preceding)"),
-        (
-            "select count(*) over (order by date '2024-01-01' range '36 hours' preceding)",
-            "select count(*) over (order by date '2024-01-01' range interval '6' day preceding)",
-        ),
-        ("select k from a where k in (select k from b join c using (k))", "select k from a join b using (k)"),
-        ("select count(c.*) from a left join c using (k)", "select count(a.*) from a left join c using (k)"),
-        ("select case when x = 1 then k else '10' end from a", "select coalesce(k, '10') from a where x = '1'"),
-        ("select * from a natural join b order by 2 limit 1", "select * from a natural join b"),
-        ("select lag(k, 1, 0.5) over (order by k) from c", "select lag(k, 1, 0) over (order by k) from c"),
-        ("select e from a, (select e from b a, unnest(array[1]) e) w", "select e from a, (select e from b, unnest(array[1]) e) w"),
-        ("select json_build_array((select json_agg(k) from c))", "select json_build_array((select max(k) from c))"),
-        ("select to_jsonb(k) in ('1', '2') from c", "select to_jsonb(k) = '1' from c"),
-        ("select array_agg(k) over (order by k) from c", "select sum(k) over (order by k) from c"),
-    ] {
-        assert_eq!(super::repairs(&state, &format!("{TABLES} {wrong}")).await.unwrap().len(), 1, "{wrong}");
-        assert!(super::repairs(&state, &format!("{TABLES} {right}")).await.unwrap().is_empty(), "{right}");
     }
 }
 
 #[tokio::test]
 async fn a_parameter_in_temporal_arithmetic_keeps_its_own_type() {
     use datafusion::common::ScalarValue;
-    let state = session(SqlVersion::V2);
+    let state = session();
     for (condition, value) in [
         ("date '2024-01-31' + $1 = date '2024-02-01'", ScalarValue::from(1_i64)),
         ("$1 + date '2024-01-31' = date '2024-02-01'", ScalarValue::from(1_i64)),

@@ -6,7 +6,6 @@
 //! - Rewrites, in the order in which they run: `syntax`, `wall_clock`, `analyzer`, `lowering`.
 //!   They share `ordering` and `walk`.
 //! - `client`: text forms and other session time zones, for PostgreSQL clients.
-//! - `corrections`: the differences from V1.
 //!
 //! Incremental analysis matches these function names in analyzed plans: `date_trunc`, `date_bin`, `timezone`, `add_days`,
 //! `subtract_days`, `time_difference`, `timestamp_series` and `timestamp_range`.
@@ -17,7 +16,6 @@ mod c_format;
 mod calendar;
 mod casts;
 pub(crate) mod client;
-mod corrections;
 mod fields;
 mod function;
 mod input;
@@ -32,8 +30,6 @@ mod overrides;
 mod pattern;
 mod pattern_input;
 mod syntax;
-#[cfg(test)]
-mod tests;
 mod unit;
 mod value;
 mod walk;
@@ -43,7 +39,7 @@ mod zone;
 use crate::parts::Parts;
 pub(crate) use casts::{INSTANT, WALL_CLOCK, marked};
 pub use client::session_zone::localize;
-use datafusion::logical_expr::{AggregateUDF, LogicalPlan, ScalarUDF};
+use datafusion::logical_expr::{AggregateUDF, ScalarUDF};
 use datafusion::sql::sqlparser::ast::Statement;
 pub(crate) use interval::Interval;
 use std::sync::Arc;
@@ -103,9 +99,4 @@ pub(crate) fn internal_aggregates() -> Vec<Arc<AggregateUDF>> {
 /// Rewrites temporal syntax and the functions of other databases.
 pub(crate) fn rewrite(statement: &mut Statement) -> common::Result<()> {
     syntax::rewrite(statement)
-}
-
-/// The temporal constructs of a V1 plan that V2 corrects.
-pub(crate) fn corrections(plan: &LogicalPlan) -> Vec<&'static str> {
-    corrections::of_plan(plan)
 }

@@ -6,7 +6,6 @@ use common::{Error, Result};
 use datafusion::prelude::SessionContext;
 use derived::Artifact;
 use derived::analysis::lineage::ColumnRef;
-use derived::artifact::Review;
 use derived::project::ColumnTracer;
 use parking_lot::Mutex;
 use protocol::catalog::{Catalog, Definition};
@@ -22,10 +21,10 @@ pub type NewSession = fn() -> Result<SessionContext>;
 #[derive(Debug)]
 pub(super) struct Decoded {
     definition: Arc<Definition>,
-    /// With the current lineage, even if an earlier release has compiled it.
+    /// Its lineage misses nothing, as [`Artifact::depend_on_all`] completes an unverified one.
     pub artifact: Artifact,
-    /// For a definition of an earlier release: its review, and the inputs that this is based on.
-    pub review: Option<(Arc<Review>, Vec<Arc<Table>>)>,
+    /// The inputs from which that has completed it.
+    assumed_inputs: Option<Vec<Arc<Table>>>,
     carriers: Mutex<HashMap<ColumnRef, Option<String>>>,
 }
 
@@ -41,7 +40,7 @@ impl Decoded {
 
     fn is_of(&self, definition: &Arc<Definition>, catalog: &Catalog) -> bool {
         self.definition == *definition
-            && self.review.as_ref().is_none_or(|(_, inputs)| self.inputs(catalog).map(|(_, table)| table).eq(inputs))
+            && self.assumed_inputs.as_ref().is_none_or(|inputs| self.inputs(catalog).map(|(_, table)| table).eq(inputs))
     }
 
     /// The time of its retirement. `None` if it is deployed.
@@ -93,14 +92,12 @@ impl Definitions {
             return Some(known.clone());
         }
         let artifact = Artifact::from_document(&definition.document).ok()?;
-        let mut decoded = Decoded { definition: definition.clone(), artifact, review: None, carriers: Mutex::default() };
-        if decoded.artifact.is_outdated() {
+        let mut decoded = Decoded { definition: definition.clone(), artifact, assumed_inputs: None, carriers: Mutex::default() };
+        if !decoded.artifact.has_verified_lineage() {
             let as_read = |(name, table): (&String, &Arc<Table>)| (Table { name: name.clone(), ..Table::clone(table) }, table.clone());
             let (inputs, tables): (Vec<_>, Vec<_>) = decoded.inputs(catalog).map(as_read).unzip();
-            let review = self.trace(|tracer| Ok(tracer.review(&decoded.artifact, &inputs)));
-            let review = review.unwrap_or_else(|error| Review::rejected(&decoded.artifact, &inputs, error.message));
-            decoded.artifact = review.artifact.clone();
-            decoded.review = Some((Arc::new(review), tables));
+            decoded.artifact.depend_on_all(&inputs);
+            decoded.assumed_inputs = Some(tables);
         }
         let decoded = Arc::new(decoded);
         self.decoded.lock().insert(name.to_owned(), decoded.clone());

@@ -34,7 +34,6 @@ pub use survey::Survey;
 use access_policy::{KEPT_RECORD, Kept, POLICY_RECORD, Policy, PolicyKey, Principal, Privileges, StoredPolicy};
 use decisions::Decisions;
 use definitions::{Definitions, NewSession};
-use derived::artifact::Review;
 use parking_lot::RwLock;
 use protocol::catalog::Catalog;
 use std::collections::HashMap;
@@ -63,10 +62,6 @@ impl Authorizer {
         let catalog = Arc::<Catalog>::default();
         let cache = Cache { policy: policy_of(&catalog), catalog, callers: HashMap::new() };
         Self { definitions: Arc::new(Definitions::new(new_session)), cache: RwLock::new(cache) }
-    }
-
-    pub(crate) fn review(&self, catalog: &Catalog, name: &str) -> Option<Arc<Review>> {
-        self.definitions.get(catalog, name)?.review.as_ref().map(|(review, _)| review.clone())
     }
 
     pub(crate) fn caller(&self, principal: Arc<Principal>, catalog: Arc<Catalog>) -> Caller {

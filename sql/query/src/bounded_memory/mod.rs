@@ -74,16 +74,6 @@ pub(crate) fn install(plan: Plan, footprint: Footprint) -> Result<Plan> {
     Ok(plan.transform_down(|node| replace(node, footprint))?.data)
 }
 
-/// Undoes [`install`] and [`let_joins_spill`], for a plan that becomes a part of another plan.
-pub(crate) fn remove(plan: Plan) -> Result<Plan> {
-    let removed = plan.transform_up(|node| {
-        let original = node.downcast_ref::<ReplayExec>().map(|replay| replay.input().clone()).or_else(|| window::original(&node));
-        let original = original.or_else(|| segmented::original(&node)).or_else(|| hash_join::original(&node));
-        Ok(original.map_or_else(|| Transformed::no(node), Transformed::yes))
-    });
-    Ok(removed?.data)
-}
-
 /// One step of [`install`], for a traversal from the root.
 pub(crate) fn replace(node: Plan, footprint: Footprint) -> Result<Transformed<Plan>> {
     let replacement =

@@ -63,10 +63,6 @@ pub(crate) struct ReplayExec {
 }
 
 impl ReplayExec {
-    pub(super) fn input(&self) -> &Plan {
-        &self.input
-    }
-
     fn plan(input: Plan, replays: bool) -> Plan {
         let spooled = replays.then(Arc::default);
         Arc::new(Self { input, spooled, has_started: AtomicBool::new(false), metrics: ExecutionPlanMetricsSet::new() })

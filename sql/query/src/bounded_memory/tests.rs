@@ -1,17 +1,14 @@
 //! Each plan gives the same rows under a small memory pool as DataFusion's own operators give without a limit.
 
-use super::{Footprint, ReplayExec};
+use super::Footprint;
+use crate::from_datafusion;
 use crate::memory::AdjustablePool;
-use crate::{BoundView, SqlVersion, from_datafusion};
 use common::{Reason, Result};
 use datafusion::arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray};
 use datafusion::arrow::util::display::array_value_to_string;
-use datafusion::catalog::TableProvider;
-use datafusion::datasource::{MemTable, ViewTable};
+use datafusion::datasource::MemTable;
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
-use datafusion::physical_plan::joins::NestedLoopJoinExec;
-use datafusion::physical_plan::windows::WindowAggExec;
 use datafusion::physical_plan::{ExecutionPlan, collect};
 use datafusion::physical_planner::{DefaultPhysicalPlanner, PhysicalPlanner};
 use sql_dialect::plan_traversal::TreeNode;
@@ -38,7 +35,7 @@ fn batch(number: i64) -> RecordBatch {
 fn session(pool_bytes: u64, footprint: Footprint) -> SessionState {
     let batches: Vec<_> = (0..BATCHES).map(batch).collect();
     let table = Arc::new(MemTable::try_new(batches[0].schema(), vec![batches]).unwrap());
-    let mut session = crate::versioned_session_with(SqlVersion::V2, vec![("d.t".to_owned(), table as _)]).unwrap().state();
+    let mut session = crate::session_with(vec![("d.t".to_owned(), table as _)]).unwrap().state();
     let config = session.config_mut();
     *config = config.clone().with_batch_size(BATCH_ROWS as usize).with_target_partitions(1).with_sort_spill_reservation_bytes(32 << 10);
     config.options_mut().execution.sort_in_place_threshold_bytes = 0;
@@ -188,16 +185,4 @@ async fn not_in_keeps_its_nulls_with_a_smaller_footprint() {
     for listed in ["id < 0", "id < 20", "id between 10 and 20"] {
         assert_same(&format!("select id from d.t where k not in (select k from d.t where {listed})"), Footprint::Reduced).await;
     }
-}
-
-/// The reading query may swap the sides of a join, or encode the plan for stage workers.
-#[tokio::test]
-async fn the_plan_of_a_bound_view_has_only_the_operators_of_datafusion() {
-    let session = session(POOL_BYTES, Footprint::Normal);
-    let logical = crate::plan(&session, "select a.id, max(b.id) over () as last from d.t a join d.t b on a.id < b.id").await.unwrap();
-    let view = BoundView::new(ViewTable::new(logical, None), session.clone());
-    let plan = view.scan(&session, None, &[], None).await.unwrap();
-    assert!(plan.exists(|node| Ok(node.is::<WindowAggExec>())).unwrap());
-    assert!(plan.exists(|node| Ok(node.is::<NestedLoopJoinExec>())).unwrap());
-    assert!(!plan.exists(|node| Ok(node.is::<ReplayExec>())).unwrap());
 }

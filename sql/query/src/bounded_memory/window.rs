@@ -47,11 +47,6 @@ pub(super) fn spilling(node: &Plan) -> Option<Plan> {
     Some(Arc::new(SpillingWindowExec { window, metrics: ExecutionPlanMetricsSet::new() }))
 }
 
-/// Undoes [`spilling`].
-pub(super) fn original(node: &Plan) -> Option<Plan> {
-    Some(Arc::new(node.downcast_ref::<SpillingWindowExec>()?.window.clone()))
-}
-
 /// The window operator that `node` is, or has replaced.
 pub(crate) fn window_of(node: &Plan) -> Option<&WindowAggExec> {
     node.downcast_ref::<SpillingWindowExec>().map(|spilling| &spilling.window).or_else(|| node.downcast_ref::<WindowAggExec>())

@@ -16,7 +16,7 @@ use sql_dialect::declared::{result_type, stored_result_type};
 use sql_dialect::resolve::{ResultColumn, column_name};
 use std::sync::Arc;
 
-/// Programs for release 0.3.0 read these values as bigints.
+/// Clients read these values as bigints, so their type stays.
 const WIDE_INTEGER: &str =
     "a result of generate_series, date - date or the like has a wider type than in PostgreSQL: cast it [integer-type]";
 

@@ -8,8 +8,8 @@ use super::types::Scalar;
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast::{DataType, Expr, ObjectName, Value, ValueWithSpan, VisitorMut};
 use datafusion::sql::sqlparser::parser::Parser;
+use sql_dialect::WarehouseDialect;
 use sql_dialect::traversal::VisitMut;
-use sql_dialect::{SqlVersion, WarehouseDialect};
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 
@@ -62,5 +62,5 @@ fn unqualify(name: &mut ObjectName, parts: usize, qualifier: &str) {
 
 fn unqualified_type(ty: &DataType) -> Option<DataType> {
     let written = matches!(ty, DataType::Custom(..) | DataType::Array(_)).then(|| ty.to_string())?;
-    Parser::new(&WarehouseDialect(SqlVersion::V2)).try_with_sql(written.strip_prefix("pg_catalog.")?).ok()?.parse_data_type().ok()
+    Parser::new(&WarehouseDialect).try_with_sql(written.strip_prefix("pg_catalog.")?).ok()?.parse_data_type().ok()
 }

@@ -25,7 +25,7 @@ use datafusion::sql::parser::Statement;
 use futures::StreamExt;
 use sql_dialect::client::{SessionZone, with_iso_intervals};
 use sql_dialect::resolve::Planned;
-use sql_dialect::{SessionValues, SqlVersion, deviations, time_zone};
+use sql_dialect::{SessionValues, deviations, time_zone};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -52,8 +52,8 @@ impl Sql {
     ///
     /// # Errors
     /// As there.
-    pub async fn query_with_notices(&self, version: SqlVersion, sql: &str, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
-        let (batches, found) = self.answer(version, sql, params).await?;
+    pub async fn query_with_notices(&self, sql: &str, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
+        let (batches, found) = self.answer(sql, params).await?;
         Ok(with_metadata(batches, columns::notices_entry(&found, None)))
     }
 
@@ -68,7 +68,7 @@ impl Sql {
         options: &StatementOptions,
     ) -> Result<SendableRecordBatchStream> {
         let Some(postgres) = &options.postgres else {
-            let batches = self.query_with_notices(SqlVersion::V2, sql, params).await?;
+            let batches = self.query_with_notices(sql, params).await?;
             return Ok(with_metadata(batches, self.warnings_entry()));
         };
         let planner = Planner::new(self, sql, options, &params)?;
@@ -187,7 +187,7 @@ impl<'a> Planner<'a> {
         let pins = postgres.and_then(|postgres| postgres.pins.clone()).unwrap_or_default();
         let versions = Arc::new(Versions::new(engine.cluster().clone(), pins.into_iter().collect()).at_cut(engine.cut.clone()));
         let search_path = postgres.map(|postgres| postgres.search_path.clone()).unwrap_or_default();
-        let mut session = engine.session_on(SqlVersion::V2, versions.clone(), search_path)?;
+        let mut session = engine.session_on(versions.clone(), search_path)?;
         if let Some(tasks) = Tasks::from_hint(sql)? {
             set_tasks(&mut session, tasks);
         }

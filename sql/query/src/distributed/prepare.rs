@@ -8,8 +8,8 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use datafusion::prelude::SessionConfig;
+use sql_dialect::make_sums_exact;
 use sql_dialect::plan_traversal::{PlanNode, TreeNode};
-use sql_dialect::{SqlVersion, make_sums_exact};
 use std::sync::Arc;
 
 /// The partitions of a task. With one, the optimizer would add no repartition, and so no shuffle.
@@ -76,7 +76,7 @@ pub(super) fn staged_session(session: &SessionState, tasks: usize) -> SessionSta
 
 /// As [`SessionState::create_physical_plan`], for a session from [`staged_session`].
 pub(super) async fn physical_plan(session: &SessionState, plan: &LogicalPlan) -> Result<Plan> {
-    let plan = make_sums_exact(session.optimize(plan)?, SqlVersion::of(session.config_options()))?;
+    let plan = make_sums_exact(session.optimize(plan)?)?;
     session.query_planner().create_physical_plan(&plan, session).await
 }
 

@@ -1,4 +1,4 @@
-//! Key values from literals and parameters. Only forms that mean the same under every SQL version are converted.
+//! Key values from literals and parameters. Only plain forms are converted, and the planner takes the others.
 
 use super::lexer::Literal;
 use super::syntax::Operand;
@@ -10,7 +10,7 @@ use datafusion::common::ScalarValue;
 const TIME_PATTERN: &[u8] = b"0000-00-00T00:00:00.000000";
 const DATE_LENGTH: usize = 10;
 const SECONDS_LENGTH: usize = 19;
-/// SQL version 1 reads a time in nanoseconds, whose range covers these years.
+/// The planner reads the times of other years.
 const YEARS: std::ops::RangeInclusive<&str> = "1700"..="2200";
 
 /// The values of one execution.

@@ -22,7 +22,6 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 
-use crate::ResultForms;
 use crate::authorization::{Caller, ReadLog};
 use cluster_client::Cluster;
 pub use columns::columns_of_rows;
@@ -41,7 +40,6 @@ use parking_lot::RwLock;
 use plan::Plan;
 pub use prepared::PreparedLookup;
 use protocol::connectors::captured;
-use sql_dialect::SqlVersion;
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 use tokio::sync::Semaphore;
@@ -91,19 +89,15 @@ impl KeyLookups {
         &self,
         cluster: &Cluster,
         caller: &Caller,
-        version: Option<SqlVersion>,
         sql: &str,
         params: &[ScalarValue],
         admit: fn(&ReadLog) -> Result<()>,
-    ) -> Result<Option<(RecordBatch, ResultForms, Arc<Table>)>> {
+    ) -> Result<Option<(RecordBatch, Arc<Table>)>> {
         let Some(lexed) = lexer::lex(sql).filter(|lexed| lexed.uses_each_once(params.len())) else { return Ok(None) };
         let catalog = caller.catalog().unwrap_or_else(|| cluster.catalog());
         let Some((plan, table)) = self.plan(&lexed, sql, |name| catalog.table(name).cloned()) else { return Ok(None) };
-        if version.is_none() && ResultForms::needs_v1_plan(sql, plan.output.schema()) {
-            return Ok(None);
-        }
         let batch = self.read(cluster, caller, (&plan, &table), Values { literals: &lexed.literals, params }, None, admit).await?;
-        Ok(batch.map(|batch| (batch, version.map_or(ResultForms::V2, ResultForms::from), table)))
+        Ok(batch.map(|batch| (batch, table)))
     }
 
     /// Prepares `sql` if it is a key lookup. `find` resolves a table name as it is written, which may lack a dataset.

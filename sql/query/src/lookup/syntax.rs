@@ -9,8 +9,8 @@ use super::lexer::Token;
 use common::value::ValueType;
 use datafusion::sql::sqlparser::ast::{Expr, Ident};
 use datafusion::sql::sqlparser::parser::Parser;
+use sql_dialect::WarehouseDialect;
 use sql_dialect::traversal::{visit_expressions, visit_relations};
-use sql_dialect::{SqlVersion, WarehouseDialect};
 use std::ops::ControlFlow;
 
 /// A statement of the grammar above. Names are normalized.
@@ -150,7 +150,7 @@ impl<'a> Cursor<'_, 'a> {
 }
 
 impl Select {
-    /// Whether the SQL parser finds the same table and columns in `sql`, under each SQL version.
+    /// Whether the SQL parser finds the same table and columns in `sql`.
     ///
     /// It does not if a name is a keyword in its position, such as `user` or `current_date`. `sql` is short and has no nesting, so
     /// parsing it is safe in a server.
@@ -158,13 +158,13 @@ impl Select {
         let mut expected = self.mentions.clone();
         expected.push(self.table.clone());
         expected.sort_unstable();
-        [SqlVersion::V1, SqlVersion::V2].into_iter().all(|version| parsed_names(version, sql).is_some_and(|names| names == expected))
+        parsed_names(sql).is_some_and(|names| names == expected)
     }
 }
 
 /// The names of columns and tables in `sql`, sorted.
-fn parsed_names(version: SqlVersion, sql: &str) -> Option<Vec<String>> {
-    let statements = Parser::parse_sql(&WarehouseDialect(version), sql).ok()?;
+fn parsed_names(sql: &str) -> Option<Vec<String>> {
+    let statements = Parser::parse_sql(&WarehouseDialect, sql).ok()?;
     let mut names = Vec::new();
     let _ = visit_expressions(&statements, |expr| {
         if let Expr::Identifier(name) = expr {

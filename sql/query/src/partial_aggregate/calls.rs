@@ -7,7 +7,6 @@ use datafusion::common::{DFSchema, Result};
 use datafusion::functions_aggregate::sum::sum_udaf;
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{Expr, ExprSchemable, ScalarUDF, cast, ident, when};
-use sql_dialect::SqlVersion;
 
 /// Aggregate functions whose result depends on neither duplicates nor order.
 const DUPLICATE_INSENSITIVE: [&str; 7] = ["min", "max", "bool_and", "bool_or", "bit_and", "bit_or", "approx_distinct"];
@@ -36,7 +35,7 @@ pub(super) enum Finish {
 }
 
 /// What takes the place of a call over rows of this schema; `None` if it needs each of them.
-pub(super) fn merged(call: &Expr, schema: &DFSchema, path: &PushdownPath<'_>, version: SqlVersion) -> Result<Option<Merged>> {
+pub(super) fn merged(call: &Expr, schema: &DFSchema, path: &PushdownPath<'_>) -> Result<Option<Merged>> {
     let Expr::AggregateFunction(AggregateFunction { func, mut params }) = call.clone().unalias_nested().data else { return Ok(None) };
     let ([arg], []) = (params.args.as_slice(), params.order_by.as_slice()) else { return Ok(None) };
     let (ty, lowered, rows) = (arg.get_type(schema)?, path.lower(arg)?, ident(Grouping::ROWS));
@@ -49,7 +48,7 @@ pub(super) fn merged(call: &Expr, schema: &DFSchema, path: &PushdownPath<'_>, ve
         (Some(measure), _) => ident(measure.to_string()),
         (None, Some(Function::Count)) if arg.as_literal().is_some_and(|value| !value.is_null()) => rows,
         (None, Some(Function::Count)) => when(arg.clone().is_not_null(), rows).end()?,
-        (None, Some(Function::Sum)) => product(arg.clone(), rows, version),
+        (None, Some(Function::Sum)) => product(arg.clone(), rows),
         _ if is_of_set => arg.clone(),
         _ => return Ok(None),
     }];
@@ -61,15 +60,15 @@ pub(super) fn merged(call: &Expr, schema: &DFSchema, path: &PushdownPath<'_>, ve
     Ok(Some(Merged { call, measures: measure.into_iter().collect(), uses, finish }))
 }
 
-/// Whether tablets are asked to group by, or to measure, a column of this type in every SQL version.
+/// Whether tablets are asked to group by, or to measure, a column of this type.
 pub(super) fn is_groupable(ty: &DataType) -> bool {
     !ty.is_decimal() && !matches!(ty, DataType::Interval(_))
 }
 
-/// The sum of `rows` equal integers. The plan is analyzed already, so a plain `*` would wrap around in every SQL version.
-fn product(value: Expr, rows: Expr, version: SqlVersion) -> Expr {
+/// The sum of `rows` equal integers. The plan is analyzed already, so a plain `*` would wrap around.
+fn product(value: Expr, rows: Expr) -> Expr {
     let exact = |integer: Expr| cast(integer, DataType::Decimal128(19, 0));
-    if version.is_v1() { value * rows } else { cast(exact(value) * exact(rows), DataType::Int64) }
+    cast(exact(value) * exact(rows), DataType::Int64)
 }
 
 fn function(name: &str) -> Option<Function> {

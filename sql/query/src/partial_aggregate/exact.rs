@@ -1,4 +1,4 @@
-//! Exact aggregates of SQL version 2: `avg`, and aggregates of decimals. A call goes in, and the call that merges its partial results
+//! Exact aggregates: `avg`, and aggregates of decimals. A call goes in, and the call that merges its partial results
 //! comes out. The call's columns must be those of the scan.
 //!
 //! `sum(price * (1 - discount))` becomes the sum of `partial sum(price) * (1 - discount)`, over groups of equal `discount`.
@@ -120,5 +120,5 @@ fn scale(ty: &DataType) -> i8 {
 /// The checked operator of this name, with a result of this type.
 fn checked(name: &str, result: &DataType) -> Result<ScalarUDF> {
     let found = sql_dialect::functions_of_type(result).into_iter().find(|function| function.name() == name);
-    found.ok_or_else(|| internal_datafusion_err!("SQL version 2 has no function {name}"))
+    found.ok_or_else(|| internal_datafusion_err!("the dialect has no function {name}"))
 }

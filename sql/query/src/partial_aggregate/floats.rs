@@ -1,22 +1,15 @@
-//! Aggregates of a float column in SQL version 2: `min`, `max`, and the exact `sum` and `avg`. A call goes in, and the call that merges its
+//! Aggregates of a float column: `min`, `max`, and the exact `sum` and `avg`. A call goes in, and the call that merges its
 //! partial results comes out.
 
 use super::calls::{Finish, Merged};
 use super::pushdown_path::PushdownPath;
-use crate::table::TabletTable;
 use common::partial_aggregate::{Function, Measure};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, Result};
 use datafusion::functions_aggregate::sum::sum_udaf;
 use datafusion::logical_expr::expr::{AggregateFunction, AggregateFunctionParams};
 use datafusion::logical_expr::{Expr, ExprSchemable, ident};
-use protocol::catalog::SSTABLE_V5;
 use sql_dialect::{exact_float_sum, is_exact_sum};
-
-/// Whether the table's tablets measure floats. Releases up to 0.2.0 do not, and cannot join a cluster that writes SSTable version 5.
-pub(super) fn are_measured(input: &TabletTable) -> bool {
-    !input.table.is_metrics() && input.cluster().catalog().record(SSTABLE_V5).is_some()
-}
 
 /// The replacement of a call over rows of this schema. `None` if the call is not one of these.
 pub(super) fn merged_floats(call: &Expr, schema: &DFSchema, path: &PushdownPath<'_>) -> Result<Option<Merged>> {

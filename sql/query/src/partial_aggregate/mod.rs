@@ -9,7 +9,7 @@
 //! - `pushdown_path` finds the operators between a scan and an aggregate.
 //! - `grain` finds the columns that expressions use, and their time precision.
 //! - `calls` rewrites aggregate calls to merge partial results.
-//! - `exact` does so for `avg` and for decimals, in SQL version 2 and where no join lies between the scan and the aggregate.
+//! - `exact` does so for `avg` and for decimals, where no join lies between the scan and the aggregate.
 //! - `floats` does so for columns of floats.
 //! - `rollup` does so for the time series aggregates on a metrics table.
 
@@ -32,7 +32,6 @@ use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, Projection, TableScan, cast, ident, lit, when};
 use exact::merged_exactly;
 use pushdown_path::PushdownPath;
-use sql_dialect::SqlVersion;
 use sql_dialect::plan_traversal::PlanNode;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -41,7 +40,7 @@ use std::sync::Arc;
 const MAX_GROUP_KEYS: usize = 32;
 
 /// Has tablets group the largest input of each aggregate, where that changes no answer.
-pub(super) async fn group_at_tablets(plan: LogicalPlan, version: SqlVersion) -> Result<LogicalPlan> {
+pub(super) async fn group_at_tablets(plan: LogicalPlan) -> Result<LogicalPlan> {
     let (candidates, mut rows) = (candidate_tables(&plan)?, HashMap::new());
     // This asks all tables for their sizes at once.
     let profiles = if candidates.is_empty() { None } else { profiles_of(&plan).await? };
@@ -51,8 +50,7 @@ pub(super) async fn group_at_tablets(plan: LogicalPlan, version: SqlVersion) -> 
     let rewritten = plan.transform_plans_up(|node| {
         let LogicalPlan::Aggregate(aggregate) = &node else { return Ok(Transformed::no(node)) };
         let largest = inputs(aggregate).into_iter().max_by_key(|(_, input)| rows.get(&input.table.id));
-        let staged =
-            largest.map(|(path, input)| in_two_stages(aggregate, &path, &input, version, profiles.as_ref())).transpose()?.flatten();
+        let staged = largest.map(|(path, input)| in_two_stages(aggregate, &path, &input, profiles.as_ref())).transpose()?.flatten();
         Ok(staged.map_or(Transformed::no(node), Transformed::yes))
     });
     Ok(rewritten?.data)
@@ -83,19 +81,18 @@ fn in_two_stages(
     aggregate: &Aggregate,
     path: &PushdownPath<'_>,
     input: &TabletTable,
-    version: SqlVersion,
     profiles: Option<&Profiles>,
 ) -> Result<Option<LogicalPlan>> {
     if aggregate.group_expr.iter().chain(&aggregate.aggr_expr).any(|expr| expr.is_volatile() || matches!(expr, Expr::GroupingSet(_))) {
         return Ok(None);
     }
-    let staged = over_groups(aggregate, path, input, version, false, profiles)?;
-    if staged.is_some() || version.is_v1() || !has_decimals_or_avg(aggregate, path.scan) {
+    let staged = over_groups(aggregate, path, input, false, profiles)?;
+    if staged.is_some() || !has_decimals_or_avg(aggregate, path.scan) {
         return Ok(staged);
     }
     let Some(flat) = path.flatten(aggregate)? else { return Ok(None) };
     let Some(path) = PushdownPath::all(&flat.input).pop() else { return Ok(None) };
-    over_groups(&flat, &path, input, version, true, profiles)
+    over_groups(&flat, &path, input, true, profiles)
 }
 
 fn has_decimals_or_avg(aggregate: &Aggregate, scan: &TableScan) -> bool {
@@ -109,18 +106,17 @@ fn over_groups(
     aggregate: &Aggregate,
     path: &PushdownPath<'_>,
     input: &TabletTable,
-    version: SqlVersion,
     exact: bool,
     profiles: Option<&Profiles>,
 ) -> Result<Option<LogicalPlan>> {
     let schema = aggregate.input.schema();
-    let measures_floats = !version.is_v1() && floats::are_measured(input);
+    let measures_floats = !input.table.is_metrics();
     let calls = aggregate.aggr_expr.iter().map(|call| {
         if measures_floats && let Some(found) = floats::merged_floats(call, schema, path)? {
             return Ok(Some(found));
         }
         let found = if exact { merged_exactly(call, schema)? } else { rollup::merged_rollups(call, aggregate, path, &input.table)? };
-        if found.is_some() { Ok(found) } else { merged(call, schema, path, version) }
+        if found.is_some() { Ok(found) } else { merged(call, schema, path) }
     });
     let Some(calls) = calls.collect::<Result<Option<Vec<_>>>>()? else { return Ok(None) };
     let mut uses = path.conditions()?;

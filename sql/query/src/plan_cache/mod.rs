@@ -1,4 +1,4 @@
-//! The plan cache: keeps the optimized logical plans of queries of SQL version 2, and the descriptions of prepared statements.
+//! The plan cache: keeps the optimized logical plans of queries, and the descriptions of prepared statements.
 //!
 //! The key is the SQL text, the user, the session's settings and the arguments. A statement that comes again with other arguments gets a
 //! *generic plan*, which serves all values of the parameters that it only compares with columns. A plan for given arguments also
@@ -28,7 +28,6 @@ use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast;
 use inputs::{Inputs, Sources, unbind};
 pub(crate) use parameters::{Kind, Parameter, compared_parameters};
-use sql_dialect::SqlVersion;
 use sql_dialect::plan_traversal::PlanNode;
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -111,7 +110,7 @@ impl PlanCache {
     ) -> CachedStatement<'a> {
         let bytes = sql.len() + parameters.iter().map(|parameter| parameter.value.size()).sum::<usize>();
         let types: Vec<_> = parameters.iter().map(|parameter| (&parameter.ty, parameter.kind)).collect();
-        let is_cached = bytes <= MAX_STATEMENT_BYTES && !SqlVersion::of(session.config_options()).is_v1();
+        let is_cached = bytes <= MAX_STATEMENT_BYTES;
         let text = is_cached.then(|| format!("{settings:?} {types:?} {sql}").into());
         CachedStatement { cache: self, session, text, parameters, is_utc, fewer_open: OnceLock::new() }
     }

@@ -179,10 +179,6 @@ impl KeyCollectorExec {
         let gathered = Mutex::new(Some(Gathered { keys: vec![Vec::new(); sources.len()], rows: 0, open }));
         Self { operator, collector: Arc::new(Collector { sources, gathered }) }
     }
-
-    pub(super) fn operator(&self) -> &Plan {
-        &self.operator
-    }
 }
 
 impl DisplayAs for KeyCollectorExec {

@@ -9,10 +9,9 @@
 mod collector;
 mod pushdown;
 
-use crate::exec::{Publisher, TabletScanExec};
+use crate::exec::Publisher;
 use collector::{KeyCollectorExec, KeySource};
 use common::predicate::KeySet;
-use datafusion::common::tree_node::Transformed;
 use datafusion::common::{JoinType, NullEquality, Result};
 use datafusion::config::ConfigOptions;
 use datafusion::physical_expr::PhysicalExpr;
@@ -23,7 +22,6 @@ use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 use sql_dialect::plan_traversal::TreeNode;
-use std::any::Any;
 use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -37,19 +35,6 @@ const MAX_DEPTH: usize = 128;
 /// It must not be optimized or distributed afterwards.
 pub(crate) fn install(plan: Plan) -> Result<Plan> {
     if plan.exists(|node| Ok(node.is::<HashJoinExec>()))? { install_below(plan, &mut 0, 0) } else { Ok(plan) }
-}
-
-/// Undoes [`install`], for a plan that becomes a part of another plan.
-pub(crate) fn remove(plan: Plan) -> Result<Plan> {
-    let removed = plan.transform_up(|node| {
-        // An ordinary downcast sees through a collector.
-        let operator = (node.as_ref() as &dyn Any).downcast_ref::<KeyCollectorExec>().map_or(&node, KeyCollectorExec::operator);
-        Ok(Transformed::yes(match operator.downcast_ref::<TabletScanExec>() {
-            Some(scan) => Arc::new(scan.clone().with_hints(scan.hints().without_filters())) as Plan,
-            None => operator.clone(),
-        }))
-    });
-    Ok(removed?.data)
 }
 
 fn install_below(plan: Plan, installed: &mut usize, depth: usize) -> Result<Plan> {

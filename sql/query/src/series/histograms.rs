@@ -6,16 +6,12 @@ use common::Result;
 use common::key::KeyRange;
 use common::schema::Table;
 use futures::{StreamExt, TryStreamExt};
-use protocol::catalog::SSTABLE_V5;
 use series_model::key::row_key;
 use series_model::{InclusiveTimeRange, Select, SelectOutput, Series, is_stale};
 use std::sync::Arc;
 
 /// Adds the histograms that the stale markers of scanned series stand for.
 pub(super) fn restored(cluster: Arc<Cluster>, table: Arc<Table>, pages: Batches<Series>) -> Batches<Series> {
-    if cluster.catalog().record(SSTABLE_V5).is_none() {
-        return pages;
-    }
     pages.and_then(move |page| restore(cluster.clone(), table.clone(), page)).boxed()
 }
 

@@ -1,7 +1,6 @@
 //! Authorized reads of metrics tables: a caller, label matchers and a time range go in, and series come out.
 //!
 //! Samples come from a select, unless a row policy needs more than label matchers. Then they come from a scan.
-//! So do roll-ups while the cluster can have tablet servers of release 0.2.0.
 //!
 //! - `matchers` converts between matchers, predicates and key ranges.
 //! - `scan` turns the rows of a scan under a policy into series, and `histograms` adds their native histograms.
@@ -31,7 +30,6 @@ use common::time::{Micros, TimeRange};
 use common::{Error, Result};
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
-use protocol::catalog::SSTABLE_V5;
 use scan::{SAMPLE_COLUMNS, SeriesScan};
 use series_model::key::HISTOGRAM_OFFSET;
 use series_model::{MatchOp, Matcher, NAME_LABEL, Select, SelectOutput, Series, labels};
@@ -128,9 +126,6 @@ impl SeriesReader {
 
     /// The intervals that start in the time range, from a reader of [`Self::rollup`].
     pub fn rollups(&self, selector: &Selector) -> Batches<RollupSeries> {
-        if !self.has_selects() {
-            return parts::joined(self.authorize(&ROLLUP_COLUMNS).and_then(|()| self.scan(selector).rollups()));
-        }
         let decode = |page: Result<Vec<Series>>| -> Result<Vec<RollupSeries>> {
             page?.into_iter().map(|series| RollupSeries::try_from(series).map_err(|e| Error::corrupt(e.to_string()))).collect()
         };
@@ -178,18 +173,14 @@ impl SeriesReader {
         let columns = if self.table.is_metrics() { SAMPLE_COLUMNS } else { &ROLLUP_COLUMNS };
         self.authorize(if wants_samples { columns } else { &[] })?;
         match (self.access.as_deref().map_or_else(|| Some(Vec::new()), matchers::of_policy), self.access.clone()) {
-            (Some(policy), _) if self.has_selects() => self.select_with(policy, selector, output),
-            (None, Some(access)) if self.has_selects() && !self.table.is_metrics() && !access.hides_all_rows() => {
+            (Some(policy), _) => self.select_with(policy, selector, output),
+            (None, Some(access)) if !self.table.is_metrics() && !access.hides_all_rows() => {
                 let (table, pages) = (self.table.clone(), self.select_with(Vec::new(), selector, SelectOutput::Samples)?);
                 Ok(pages.map(move |page| rollup_policy::visible(&table, &access, page?, wants_samples)).boxed())
             }
             _ if wants_samples => self.scan(selector).samples(),
             _ => self.scan(selector).series(),
         }
-    }
-
-    fn has_selects(&self) -> bool {
-        self.table.is_metrics() || self.cluster.catalog().record(SSTABLE_V5).is_some()
     }
 
     fn select_with(&self, mut matchers: Vec<Matcher>, selector: &Selector, output: SelectOutput) -> Result<Batches<Series>> {

@@ -7,14 +7,14 @@ use cluster_client::{Cluster, TabletScan};
 use common::ids::Seq;
 use common::predicate::{Comparison, Predicate, Test};
 use common::row::ReadSpec;
-use common::schema::{ROLLUP_COLUMNS, Table, TableKind};
+use common::schema::{Table, TableKind};
 use common::value::Value;
 use common::{Error, Result};
 use datafusion::arrow::array::{AsArray, PrimitiveArray, RecordBatch};
 use datafusion::arrow::compute::partition;
-use datafusion::arrow::datatypes::{ArrowPrimitiveType, Float64Type, Int64Type, Schema, TimestampMicrosecondType};
+use datafusion::arrow::datatypes::{ArrowPrimitiveType, Float64Type, Schema, TimestampMicrosecondType};
 use futures::{StreamExt, TryStreamExt, stream};
-use series_model::{Rollup, RollupSeries, STALE_NAN, Series};
+use series_model::{STALE_NAN, Series};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -35,10 +35,6 @@ impl SeriesScan<'_> {
 
     pub(super) fn samples(&self) -> Result<Batches<Series>> {
         Ok(super::histograms::restored(self.cluster.clone(), self.table.clone(), self.run(SAMPLE_COLUMNS, samples_of)?))
-    }
-
-    pub(super) fn rollups(&self) -> Result<Batches<RollupSeries>> {
-        self.run(&ROLLUP_COLUMNS, rollups_of)
     }
 
     /// `convert` gets batches of the name, the labels and `columns`.
@@ -100,23 +96,4 @@ fn samples_of(batch: &RecordBatch) -> Option<Vec<Series>> {
         values: values[rows].to_vec(),
         ..Series::default()
     })
-}
-
-fn rollups_of(batch: &RecordBatch) -> Option<Vec<RollupSeries>> {
-    let (floats, times) = (|name| column::<Float64Type>(batch, name), |name| column::<TimestampMicrosecondType>(batch, name));
-    let (count, first_time, last_time) = (column::<Int64Type>(batch, "count")?, times("first_time")?, times("last_time")?);
-    let (sum, min, max) = (floats("sum")?, floats("min")?, floats("max")?);
-    let (first, last, increase) = (floats("first")?, floats("last")?, floats("increase")?);
-    let hour = |row| Rollup {
-        count: count.value(row).unsigned_abs(),
-        sum: sum.value(row),
-        min: min.value(row),
-        max: max.value(row),
-        first: first.value(row),
-        last: last.value(row),
-        first_time: first_time.value(row),
-        last_time: last_time.value(row),
-        increase: increase.value(row),
-    };
-    by_series(batch, |name, labels, rows| RollupSeries { name, labels, floats: rows.map(hour).collect(), histograms: Vec::new() })
 }

@@ -4,12 +4,11 @@ use common::value::ValueType;
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::error::Result;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, col, lit};
-use sql_dialect::SqlVersion;
 
-/// Replaces a `DESCRIBE` of SQL version 2 by its rows. Any other plan stays as it is.
-pub(super) fn with_table_types(plan: LogicalPlan, version: SqlVersion) -> Result<LogicalPlan> {
+/// Replaces a `DESCRIBE` by its rows. Any other plan stays as it is.
+pub(super) fn with_table_types(plan: LogicalPlan) -> Result<LogicalPlan> {
     let LogicalPlan::DescribeTable(described) = &plan else { return Ok(plan) };
-    if version.is_v1() || described.schema.fields().is_empty() {
+    if described.schema.fields().is_empty() {
         return Ok(plan);
     }
     let row = |field: &Field| vec![lit(field.name().clone()), lit(type_name(field)), lit(if field.is_nullable() { "YES" } else { "NO" })];

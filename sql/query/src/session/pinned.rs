@@ -8,7 +8,6 @@ use common::ids::TableId;
 use common::time::Micros;
 use common::version::VersionMap;
 use datafusion::execution::session_state::SessionState;
-use sql_dialect::SqlVersion;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -17,18 +16,18 @@ impl Sql {
     ///
     /// # Errors
     /// `Internal` if it cannot be set up.
-    pub fn session(&self, version: SqlVersion, pins: HashMap<TableId, VersionMap>) -> Result<SessionState> {
-        self.aged_session(version, pins, None)
+    pub fn session(&self, pins: HashMap<TableId, VersionMap>) -> Result<SessionState> {
+        self.aged_session(pins, None)
     }
 
     /// As [`Self::session`], and judges the ages of all rows at `aged_at`.
     ///
     /// # Errors
     /// As there.
-    pub fn aged_session(&self, version: SqlVersion, pins: HashMap<TableId, VersionMap>, aged_at: Option<Micros>) -> Result<SessionState> {
+    pub fn aged_session(&self, pins: HashMap<TableId, VersionMap>, aged_at: Option<Micros>) -> Result<SessionState> {
         let mut versions = Versions::new(self.cluster.clone(), pins).at_cut(self.cut.clone());
         versions.aged_at = aged_at;
-        self.session_on(version, Arc::new(versions), Vec::new())
+        self.session_on(Arc::new(versions), Vec::new())
     }
 
     /// The engine for one statement of a client, which reads its tables at one cut.

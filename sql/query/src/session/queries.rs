@@ -10,7 +10,7 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::physical_plan::SendableRecordBatchStream;
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast::{self, Expr, Value};
-use sql_dialect::{Deviation, SessionValues, SqlVersion, deviations};
+use sql_dialect::{Deviation, SessionValues, deviations};
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -22,12 +22,12 @@ impl Sql {
     ///
     /// # Errors
     /// `InvalidArgument` for SQL that does not parse or resolve, or that would write.
-    pub async fn query(&self, version: SqlVersion, sql: &str, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
-        self.answer(version, sql, params).await.map(|(batches, _)| batches)
+    pub async fn query(&self, sql: &str, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
+        self.answer(sql, params).await.map(|(batches, _)| batches)
     }
 
-    pub(crate) async fn answer(&self, version: SqlVersion, sql: &str, params: Vec<ScalarValue>) -> Result<Answer> {
-        run_as(self.session(version, HashMap::new())?, self.session_values(), self.plans(), sql, params).await
+    pub(crate) async fn answer(&self, sql: &str, params: Vec<ScalarValue>) -> Result<Answer> {
+        run_as(self.session(HashMap::new())?, self.session_values(), self.plans(), sql, params).await
     }
 }
 
@@ -77,13 +77,10 @@ async fn resolved(
     params: &[ScalarValue],
 ) -> Result<Resolved<Vec<Deviation>>> {
     let (tables, compared) = (table_names(&statement, looks_back), compared_parameters(&statement));
-    let written = (!SqlVersion::of(session.config_options()).is_v1()).then(|| statement.clone());
+    let written = statement.clone();
     let plan = plan_read(session, statement, params).await?.plan;
-    let labels = if let Some(Statement::Statement(written)) = written {
-        deviations(&with_literals(*written, params), &plan, &plan)
-    } else {
-        Vec::new()
-    };
+    let labels =
+        if let Statement::Statement(written) = written { deviations(&with_literals(*written, params), &plan, &plan) } else { Vec::new() };
     Ok(Resolved { plan, labels, values: params.to_vec(), tables, compared })
 }
 

@@ -5,41 +5,38 @@ use common::ErrorKind;
 use datafusion::arrow::util::display::array_value_to_string;
 use futures::TryStreamExt;
 
-async fn value(version: SqlVersion, sql: &str) -> Result<String> {
-    let batches = run(standalone_session(version)?.state(), sql, Vec::new()).await?;
+async fn value(sql: &str) -> Result<String> {
+    let batches = run(session_without_tables()?.state(), sql, Vec::new()).await?;
     let batches: Vec<_> = batches.try_collect().await.map_err(|e| from_datafusion(&e))?;
     Ok(array_value_to_string(batches[0].column(0), 0).unwrap())
 }
 
 #[tokio::test]
-async fn only_version_1_wraps_on_overflow() {
+async fn an_overflow_is_an_error() {
     let sql = "select n + 1 from (values (9223372036854775807)) v(n)";
-    assert_eq!(value(SqlVersion::V1, sql).await.unwrap(), i64::MIN.to_string());
-    assert_eq!(value(SqlVersion::V2, sql).await.unwrap_err().kind, ErrorKind::InvalidArgument);
+    assert_eq!(value(sql).await.unwrap_err().kind, ErrorKind::InvalidArgument);
 }
 
 #[tokio::test]
 async fn mistakes_in_a_query_are_invalid_arguments_with_plain_messages() {
-    for version in [SqlVersion::V1, SqlVersion::V2] {
-        for (sql, says) in [
-            ("select 1 / n from (values (0)) v(n)", "division by zero"),
-            ("select cast(s as bigint) from (values ('abc')) v(s)", "abc"),
-            ("select sqrt(true, 1)", "sqrt"),
-            ("select cast(1 as no_such_type)", "no_such_type"),
-            ("select coalese(1, 2)", "did you mean 'coalesce'"),
-            ("select frobnicate(1)", "no function has this name"),
-        ] {
-            let error = value(version, sql).await.unwrap_err();
-            let is_plain = !error.message.contains("error: ") && !error.message.contains("DataFusion");
-            assert!(error.kind == ErrorKind::InvalidArgument && error.message.contains(says) && is_plain, "{version}: {sql}: {error}");
-        }
+    for (sql, says) in [
+        ("select 1 / n from (values (0)) v(n)", "division by zero"),
+        ("select cast(s as bigint) from (values ('abc')) v(s)", "abc"),
+        ("select sqrt(true, 1)", "sqrt"),
+        ("select cast(1 as no_such_type)", "no_such_type"),
+        ("select coalese(1, 2)", "did you mean 'coalesce'"),
+        ("select frobnicate(1)", "no function has this name"),
+    ] {
+        let error = value(sql).await.unwrap_err();
+        let is_plain = !error.message.contains("error: ") && !error.message.contains("DataFusion");
+        assert!(error.kind == ErrorKind::InvalidArgument && error.message.contains(says) && is_plain, "{sql}: {error}");
     }
 }
 
 #[tokio::test]
 async fn a_long_chain_on_the_right_of_a_union_is_rejected() {
     let sql = format!("select 1 union {}", vec!["select 1"; 2001].join(" intersect "));
-    assert!(value(SqlVersion::V2, &sql).await.unwrap_err().message.contains("more than 2000 queries"));
+    assert!(value(&sql).await.unwrap_err().message.contains("more than 2000 queries"));
 }
 
 #[tokio::test]

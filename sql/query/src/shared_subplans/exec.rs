@@ -116,10 +116,6 @@ impl SharedSubplanExec {
         Self { id, copy, input, result, properties: Arc::new(properties), metrics: ExecutionPlanMetricsSet::new() }
     }
 
-    pub(super) fn input(&self) -> &Plan {
-        &self.input
-    }
-
     /// It must not start before the first poll: a scalar subquery in the input has its value only then.
     async fn read(self, partition: usize, context: Arc<TaskContext>, shared_rows: Count) -> Result<Batches> {
         let start = || evaluate(self.copy, Arc::clone(&self.input), Arc::clone(&context)).map_err(Arc::new).boxed().shared();

@@ -20,9 +20,7 @@ mod tests;
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, Extension, Join, LogicalPlan, Subquery};
-use datafusion::physical_plan::ExecutionPlan;
 pub(crate) use exec::NewResults;
-use exec::SharedSubplanExec;
 use node::SharedSubplan;
 pub(crate) use node::physical_planner;
 use signature::{Signatures, address, subqueries};
@@ -55,15 +53,6 @@ pub(crate) fn mark(plan: LogicalPlan, costs: &dyn Costs) -> Result<LogicalPlan> 
     let ids: HashMap<usize, usize> =
         repeated.zip(1..).flat_map(|(copies, id)| copies.addresses.into_iter().map(move |address| (address, id))).collect();
     Ok(marked(&plan, &ids)?.unwrap_or(plan))
-}
-
-/// The plan with each copy of a shared subplan evaluated on its own.
-pub(crate) fn remove(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-    let removed = plan.transform_up(|node| {
-        let input = node.downcast_ref::<SharedSubplanExec>().map(|shared| Arc::clone(shared.input()));
-        Ok(input.map_or(Transformed::no(node), Transformed::yes))
-    });
-    Ok(removed?.data)
 }
 
 /// The copies of one subplan that may be shared.

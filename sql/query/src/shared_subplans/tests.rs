@@ -1,7 +1,7 @@
 //! Repeated subplans are evaluated once, different ones are not confused, and no result changes.
 
 use super::exec::{SharedResult, SharedSubplanExec};
-use crate::{SqlVersion, versioned_session_with};
+use crate::session_with;
 use datafusion::arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use datafusion::arrow::util::display::array_value_to_string;
 use datafusion::catalog::{MemTable, TableProvider};
@@ -30,12 +30,12 @@ fn sorted(batches: &[RecordBatch]) -> Vec<Vec<String>> {
 }
 
 /// The rows of a query, and how many copies of shared subplans it has.
-async fn run(version: SqlVersion, sql: &str, may_share: bool) -> (Vec<Vec<String>>, usize) {
+async fn run(sql: &str, may_share: bool) -> (Vec<Vec<String>>, usize) {
     let table = |first| -> Arc<dyn TableProvider> {
         Arc::new(MemTable::try_new(batch(0).schema(), vec![vec![batch(first)], vec![batch(12)]]).unwrap())
     };
     let tables = vec![("t.a".to_owned(), table(0)), ("t.b".to_owned(), table(1))];
-    let mut state = versioned_session_with(version, tables).unwrap().state();
+    let mut state = session_with(tables).unwrap().state();
     let options = state.config_mut().options_mut();
     (options.optimizer.prefer_hash_join, options.execution.target_partitions) = (may_share, if may_share { 3 } else { 1 });
     let plan = state.create_physical_plan(&crate::plan(&state, sql).await.unwrap()).await.unwrap();
@@ -68,14 +68,9 @@ async fn only_equal_subplans_are_shared() {
         (0, both("rank() over (order by v) from t.a", "rank() over (order by v desc) from t.a")),
         (0, both("max(v) from t.a where random() < 2", "max(v) from t.a where random() < 2")),
     ] {
-        let (expected, none) = run(SqlVersion::V2, &sql, false).await;
-        assert_eq!((run(SqlVersion::V2, &sql, true).await, none), ((expected, copies), 0), "{sql}");
+        let (expected, none) = run(&sql, false).await;
+        assert_eq!((run(&sql, true).await, none), ((expected, copies), 0), "{sql}");
     }
-}
-
-#[tokio::test]
-async fn version_1_shares_nothing() {
-    assert_eq!(run(SqlVersion::V1, &format!("{TOTALS} select * from s x join s y on x.n > y.n"), true).await.1, 0);
 }
 
 /// The rows of two copies whose inputs differ, which shows whose input was read.

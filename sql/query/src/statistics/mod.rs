@@ -41,7 +41,6 @@ pub(crate) use large_distinct::group_large_distinct;
 pub(crate) use large_groups::stream_large_groups;
 pub(crate) use profile::Profiles;
 use sharing_costs::SharingCosts;
-use sql_dialect::SqlVersion;
 use sql_dialect::plan_traversal::PlanNode;
 use std::sync::Arc;
 
@@ -92,10 +91,9 @@ pub(crate) async fn plan_physical(plan: LogicalPlan, session: &dyn Session) -> R
 }
 
 /// Whether operators may share results and hash tables. Stages cannot, and a session without hash joins is short of memory.
-/// Plans of SQL version 1 keep their operators, on which the order of their rows depends.
 fn may_share_memory(session: &dyn Session) -> bool {
     let options = session.config_options();
-    !is_staged(session.config()) && options.optimizer.prefer_hash_join && !SqlVersion::of(options).is_v1()
+    !is_staged(session.config()) && options.optimizer.prefer_hash_join
 }
 
 /// Sets the options for a plan whose joins are ordered.
@@ -120,9 +118,7 @@ fn by_cost(mut plan: LogicalPlan, shape: &Shape, profiles: Option<&Profiles>, se
         plan = with_estimates(plan, shape, profiles, session)?;
     }
     if profiles.is_some() && shape.has_join && is_small {
-        let is_v1 = SqlVersion::of(session.config_options()).is_v1();
-        let rewritten = if is_v1 { Ok(plan.clone()) } else { join_order::rewrite_semi_joins(plan.clone(), &scans) };
-        match rewritten.and_then(|plan| join_order::order_joins(plan, &scans)) {
+        match join_order::rewrite_semi_joins(plan.clone(), &scans).and_then(|plan| join_order::order_joins(plan, &scans)) {
             Ok((ordered, rows)) => (plan, largest_build) = (ordered, Some(rows)),
             Err(error) => tracing::debug!(%error, "joins keep their written order"),
         }

@@ -27,7 +27,6 @@ const MAX_RUNS: u64 = 200;
 /// The maximum number of tables whose runs are read concurrently.
 const MAX_CONCURRENT_READS: usize = 16;
 const COLUMNS: [&str; 5] = ["run", "ended_at", "status", "windows", "error"];
-/// The run log lacks this column until the master leader is upgraded from release 0.2.0.
 const FAILED_TEST: &str = "failed_test";
 
 /// What of a run's record tells how tests went.
@@ -39,16 +38,6 @@ struct Run {
     error: Option<String>,
     failed_test: Option<String>,
     windows: RangeSet,
-}
-
-impl Run {
-    fn has_failed(&self, test: &str) -> bool {
-        match &self.failed_test {
-            Some(failed) => failed == test,
-            // Releases up to 0.2.0 stored the test only in this form.
-            None => self.error.as_ref().is_some_and(|error| error.contains(&format!(": test '{test}' does not hold"))),
-        }
-    }
 }
 
 pub(super) struct Row {
@@ -112,7 +101,7 @@ fn last(runs: &[Run], test: &str) -> Option<Run> {
         let windows = if run.windows.is_empty() { RangeSet::all() } else { run.windows.clone() };
         match &run.error {
             None => published = published.union(&windows),
-            Some(_) if run.has_failed(test) && !windows.subtract(&published).is_empty() => return Some(run.clone()),
+            Some(_) if run.failed_test.as_deref() == Some(test) && !windows.subtract(&published).is_empty() => return Some(run.clone()),
             Some(_) => {}
         }
     }
@@ -178,7 +167,7 @@ mod tests {
 
     #[test]
     fn a_test_fails_until_its_windows_are_published() {
-        let failed = run(1, (0, 10), Some("table 't': test 'a is unique' does not hold"));
+        let failed = Run { failed_test: Some("a is unique".into()), ..run(1, (0, 10), Some("the test does not hold")) };
         let half = run(2, (0, 5), None);
         let rest = run(3, (5, 10), None);
         let result = |runs: &[&Run], test: &str| last(&runs.iter().copied().cloned().collect::<Vec<_>>(), test).map(|r| r.run);

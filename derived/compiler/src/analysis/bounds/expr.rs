@@ -232,7 +232,7 @@ pub(super) fn duration(expr: &Expr) -> Option<i64> {
     }
 }
 
-/// The length in µs by which SQL version 2 compares a literal interval. A month counts as 30 days.
+/// The length in µs by which SQL compares a literal interval. A month counts as 30 days.
 pub(super) fn length(expr: &Expr) -> Option<i64> {
     let ScalarValue::IntervalMonthDayNano(Some(value)) = literal(expr)? else { return None };
     let days = value.months.checked_mul(30)?.checked_add(value.days)?;

@@ -2,7 +2,7 @@
 
 use super::ColumnRef;
 use crate::artifact::Artifact;
-use crate::testing::{cases, compiled, versioned_session};
+use crate::testing::{cases, compiled, session};
 use datafusion::arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use datafusion::arrow::util::display::array_value_to_string;
 use datafusion::catalog::MemorySchemaProvider;
@@ -12,7 +12,6 @@ use datafusion::prelude::SessionContext;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
-use sql_dialect::SqlVersion;
 use std::sync::Arc;
 
 const TABLES: [&str; 2] = ["raw.a", "raw.b"];
@@ -73,9 +72,9 @@ fn query(runner: &mut TestRunner, shape: &str, depth: u32) -> String {
     shape.chars().map(fill).collect()
 }
 
-fn artifact(version: SqlVersion, sql: &str) -> Option<Artifact> {
+fn artifact(sql: &str) -> Option<Artifact> {
     let [a, b] = TABLES.map(|name| format!("name: {name}\nkey: [k: int64]\ncolumns: {{x: int64, y: int64, z: int64}}\n"));
-    let yaml = format!("name: a.t\nsql_version: {version}\nsql: {sql}\n");
+    let yaml = format!("name: a.t\nsql: {sql}\n");
     compiled(&[("sources/a.yaml", &a), ("sources/b.yaml", &b), ("derived/t.yaml", &yaml)]).artifacts().next().cloned()
 }
 
@@ -104,20 +103,19 @@ async fn result(session: &SessionContext, sql: &str, data: &Data) -> Option<Vec<
 async fn a_column_that_changes_the_result_is_in_the_lineage_and_is_followed() {
     let (mut runner, rounds, mut checked) = (TestRunner::deterministic(), cases(4, 200).cases, 0);
     for round in 0..rounds {
-        let version = if round % 2 == 0 { SqlVersion::V2 } else { SqlVersion::V1 };
-        let session = versioned_session(version).unwrap();
+        let session = session().unwrap();
         for shape in SHAPES {
             // With one result column, the others count only as conditions.
-            let sql = format!("select x from ({}) q", query(&mut runner, shape, round / 2 % 3));
+            let sql = format!("select x from ({}) q", query(&mut runner, shape, round % 3));
             let (before, other) = (data(&mut runner), data(&mut runner));
-            let Some((artifact, rows)) = artifact(version, &sql).zip(result(&session, &sql, &before).await) else { continue };
+            let Some((artifact, rows)) = artifact(&sql).zip(result(&session, &sql, &before).await) else { continue };
             for (table, column) in (0..TABLES.len()).flat_map(|table| (0..COLUMNS.len()).map(move |column| (table, column))) {
                 let source = ColumnRef { table: TABLES[table].to_owned(), column: COLUMNS[column].to_owned() };
                 let is_named = artifact.columns[0].from.contains(&source) || artifact.conditions.contains(&source);
                 if artifact.input(&source.table).is_some() && (!is_named || artifact.omits(&source)) {
                     let mut after = before;
                     after[table][column] = other[table][column];
-                    assert_eq!(result(&session, &sql, &after).await.as_ref(), Some(&rows), "version {version} omits {source}: {sql}");
+                    assert_eq!(result(&session, &sql, &after).await.as_ref(), Some(&rows), "the lineage omits {source}: {sql}");
                     checked += 1;
                 }
             }

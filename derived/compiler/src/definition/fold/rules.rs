@@ -26,15 +26,6 @@ pub enum Rule {
     Count,
 }
 
-/// What happens to an integer sum beyond the limits of `int64`. Sums of other types always fail.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Overflow {
-    /// It stops at the limit, as in SQL version 1.
-    Saturate,
-    /// The fold fails.
-    Fail,
-}
-
 /// A merge: its key, and a rule for each other published column.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MergeRules {
@@ -91,7 +82,7 @@ impl Rule {
     }
 
     /// Combines two values. The error is the type that a sum overflows.
-    pub(super) fn join(self, earlier: Option<Value>, later: Option<Value>, overflow: Overflow) -> Result<Option<Value>, ValueType> {
+    pub(super) fn join(self, earlier: Option<Value>, later: Option<Value>) -> Result<Option<Value>, ValueType> {
         Ok(match (self, earlier, later) {
             (Self::Latest, _, later) => later,
             (Self::First, earlier, _) => earlier,
@@ -99,16 +90,15 @@ impl Rule {
                 let b_is_greater = order(Some(&a), Some(&b)).is_lt();
                 Some(if b_is_greater == (self == Self::Max) { b } else { a })
             }
-            (Self::Sum | Self::Count, Some(a), Some(b)) => Some(sum(&a, &b, overflow).ok_or(a.ty())?),
+            (Self::Sum | Self::Count, Some(a), Some(b)) => Some(sum(&a, &b).ok_or(a.ty())?),
             (_, earlier, later) => later.or(earlier),
         })
     }
 }
 
 /// The sum of two values of one type; `None` if it overflows.
-fn sum(a: &Value, b: &Value, overflow: Overflow) -> Option<Value> {
+fn sum(a: &Value, b: &Value) -> Option<Value> {
     Some(match (a, b) {
-        (Value::Int64(a), Value::Int64(b)) if overflow == Overflow::Saturate => Value::Int64(a.saturating_add(*b)),
         (Value::Int64(a), Value::Int64(b)) => Value::Int64(a.checked_add(*b)?),
         (Value::Float64(a), Value::Float64(b)) => Value::Float64(a + b),
         (&Value::Decimal { units, precision, scale }, Value::Decimal { units: more, .. }) => {

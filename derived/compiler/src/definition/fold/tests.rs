@@ -23,7 +23,7 @@ type Raw = (i64, i64, Option<i64>);
 
 fn part_of(window: i64, rows: &[Raw]) -> Option<Part> {
     let of_window = rows.iter().filter(|r| r.0 == window);
-    rules().part(of_window.map(|&(_, o, v)| (int(o), vec![v.map(Value::Int64); RULES.len()])).collect(), Overflow::Fail).unwrap()
+    rules().part(of_window.map(|&(_, o, v)| (int(o), vec![v.map(Value::Int64); RULES.len()])).collect()).unwrap()
 }
 
 /// The answer from all rows at once.
@@ -49,7 +49,7 @@ fn rows() -> impl Strategy<Value = Vec<Raw>> {
 proptest! {
     #[test]
     fn a_fold_of_parts_equals_the_rows_at_once(rows in rows()) {
-        prop_assert_eq!(rules().fold((0..4).filter_map(|w| part_of(w, &rows)), Overflow::Fail).unwrap(), at_once(&rows));
+        prop_assert_eq!(rules().fold((0..4).filter_map(|w| part_of(w, &rows))).unwrap(), at_once(&rows));
     }
 
     #[test]
@@ -65,15 +65,15 @@ proptest! {
                 None => parts.remove(&qualifier),
             };
             let stored = parts.values().map(|cell| Part::decode(cell).unwrap());
-            prop_assert_eq!(rules().fold(stored, Overflow::Fail).unwrap(), at_once(&raw));
+            prop_assert_eq!(rules().fold(stored).unwrap(), at_once(&raw));
         }
     }
 }
 
 #[test]
 fn a_key_without_parts_is_gone() {
-    assert_eq!(rules().fold([], Overflow::Fail).unwrap(), None);
-    assert_eq!(rules().part(Vec::new(), Overflow::Fail).unwrap(), None);
+    assert_eq!(rules().fold([]).unwrap(), None);
+    assert_eq!(rules().part(Vec::new()).unwrap(), None);
 }
 
 #[test]
@@ -95,12 +95,12 @@ fn rules_refuse_types_that_they_cannot_fold() {
 }
 
 /// The fold of one column whose values are in one window each.
-fn folded(rule: Rule, ty: &str, texts: &[&str], overflow: Overflow) -> Result<String> {
+fn folded(rule: Rule, ty: &str, texts: &[&str]) -> Result<String> {
     let rules = MergeRules { key: Vec::new(), order_by: None, columns: vec![MergeColumn { name: "v".into(), rule }] };
     let ty = ValueType::parse(ty).unwrap();
-    let part = |text: &&str| rules.part(vec![(None, vec![Some(Value::parse(ty, text).unwrap())])], overflow).unwrap().unwrap();
+    let part = |text: &&str| rules.part(vec![(None, vec![Some(Value::parse(ty, text).unwrap())])]).unwrap().unwrap();
     let stored = texts.iter().map(part).map(|part| Part::decode(&part.encode().unwrap()).unwrap());
-    let (value, mut text) = (rules.fold(stored, overflow)?.unwrap().remove(0).unwrap(), String::new());
+    let (value, mut text) = (rules.fold(stored)?.unwrap().remove(0).unwrap(), String::new());
     assert_eq!(Ok(value.ty()), rule.output(ty));
     value.write_json(&mut text);
     Ok(text)
@@ -116,14 +116,13 @@ fn decimals_intervals_and_nested_values_fold_exactly() {
         (Rule::Sum, "interval", ["P1D", "PT2H"], "\"P1DT2H\""),
         (Rule::Latest, "list<struct<a: decimal(3,1)>>", ["[]", r#"[{"a":1.5},null]"#], r#"[{"a":1.5},null]"#),
     ] {
-        assert_eq!(folded(rule, ty, &texts, Overflow::Fail).unwrap(), expected);
+        assert_eq!(folded(rule, ty, &texts).unwrap(), expected);
     }
 }
 
 #[test]
-fn a_sum_that_overflows_fails_unless_integers_saturate() {
+fn a_sum_that_overflows_fails() {
     let large = ["6000000000000000000"; 2];
-    assert!(folded(Rule::Sum, "int64", &large, Overflow::Fail).unwrap_err().message.contains("column 'v': the sum overflows int64"));
-    assert_eq!(folded(Rule::Sum, "int64", &large, Overflow::Saturate).unwrap(), i64::MAX.to_string());
-    assert!(folded(Rule::Sum, "decimal(38,0)", &["9".repeat(38).as_str(), "1"], Overflow::Saturate).is_err());
+    assert!(folded(Rule::Sum, "int64", &large).unwrap_err().message.contains("column 'v': the sum overflows int64"));
+    assert!(folded(Rule::Sum, "decimal(38,0)", &["9".repeat(38).as_str(), "1"]).is_err());
 }

@@ -1,7 +1,7 @@
 //! Part updates: a stored part and the rows that leave and enter it go in, and the new part comes out, without reading its other rows.
 
 use super::part::order;
-use super::{MergeRules, Overflow, Part, Rule, Values};
+use super::{MergeRules, Part, Rule, Values};
 use common::value::Value;
 use std::cmp::Ordering;
 
@@ -11,13 +11,11 @@ impl MergeRules {
     /// `None` if that depends on its other rows. This is so for rules that need an order, for sums of floats, for a removed extreme, and
     /// where no row may be left.
     #[must_use]
-    pub fn updated(&self, old: &Part, removed: Option<&Part>, added: Option<&Part>, overflow: Overflow) -> Option<Part> {
+    pub fn updated(&self, old: &Part, removed: Option<&Part>, added: Option<&Part>) -> Option<Part> {
         let value = |part: Option<&Part>, at: usize| part.and_then(|part| part.0.get(at)?.clone());
         let one = |(at, rule): (usize, Rule)| match rule {
             Rule::Latest | Rule::First | Rule::Coalesce => None,
             Rule::Min | Rule::Max => extreme(rule, value(Some(old), at), value(removed, at), value(added, at)),
-            // A saturated sum has lost its excess.
-            Rule::Sum if overflow == Overflow::Saturate => None,
             Rule::Sum | Rule::Count => total(rule, value(Some(old), at), value(removed, at), value(added, at)),
         };
         let values: Values = self.columns.iter().map(|column| column.rule).enumerate().map(one).collect::<Option<_>>()?;
@@ -33,7 +31,7 @@ fn extreme(rule: Rule, old: Option<Value>, removed: Option<Value>, added: Option
     if reaches_old(&removed) && !reaches_old(&added) {
         return None;
     }
-    rule.join(old, added, Overflow::Fail).ok()
+    rule.join(old, added).ok()
 }
 
 /// The new sum or count; `None` if it is unknown.
@@ -44,7 +42,7 @@ fn total(rule: Rule, old: Option<Value>, removed: Option<Value>, added: Option<V
     let rest = match removed {
         None => old,
         Some(removed) => {
-            let rest = rule.join(Some(old?), Some(negated(removed)?), Overflow::Fail).ok()?;
+            let rest = rule.join(Some(old?), Some(negated(removed)?)).ok()?;
             // A sum of zero may have no values left, which makes it null.
             if rule == Rule::Sum && added.is_none() && rest.as_ref().is_some_and(is_zero) {
                 return None;
@@ -52,7 +50,7 @@ fn total(rule: Rule, old: Option<Value>, removed: Option<Value>, added: Option<V
             rest
         }
     };
-    rule.join(rest, added, Overflow::Fail).ok()
+    rule.join(rest, added).ok()
 }
 
 fn negated(value: Value) -> Option<Value> {
@@ -82,7 +80,7 @@ mod tests {
 
     fn part(rules: &MergeRules, values: &[Option<i64>]) -> Option<Part> {
         let rows = values.iter().map(|value| (None, vec![value.map(Value::Int64); rules.columns.len()]));
-        rules.part(rows.collect(), Overflow::Fail).unwrap()
+        rules.part(rows.collect()).unwrap()
     }
 
     fn values() -> impl Strategy<Value = Vec<Option<i64>>> {
@@ -98,7 +96,7 @@ mod tests {
             let rules = rules(&chosen);
             let (old, new) = (part(&rules, &[&kept[..], &removed].concat()), part(&rules, &[&kept[..], &added].concat()));
             let (removed, added) = (part(&rules, &removed), part(&rules, &added));
-            if let Some(updated) = old.and_then(|old| rules.updated(&old, removed.as_ref(), added.as_ref(), Overflow::Fail)) {
+            if let Some(updated) = old.and_then(|old| rules.updated(&old, removed.as_ref(), added.as_ref())) {
                 prop_assert_eq!(Some(updated), new);
             }
         }
@@ -108,20 +106,17 @@ mod tests {
     fn counts_exact_sums_and_kept_extremes_need_no_other_rows() {
         let rules = rules(&RULES[..4]);
         let of = |values: &[i64]| part(&rules, &values.iter().copied().map(Some).collect::<Vec<_>>());
-        let updated = |removed: &[i64], added: &[i64], overflow| {
-            rules.updated(&of(&[1, 5, 9]).unwrap(), of(removed).as_ref(), of(added).as_ref(), overflow)
-        };
-        assert_eq!(updated(&[], &[12], Overflow::Fail), of(&[1, 5, 9, 12]));
-        assert_eq!(updated(&[5], &[], Overflow::Fail), of(&[1, 9]));
-        assert_eq!(updated(&[9], &[10], Overflow::Fail), of(&[1, 5, 10]));
-        assert_eq!(updated(&[9], &[8], Overflow::Fail), None);
-        assert_eq!(updated(&[], &[i64::MAX], Overflow::Fail), None);
-        assert_eq!(updated(&[], &[12], Overflow::Saturate), None);
+        let updated = |removed: &[i64], added: &[i64]| rules.updated(&of(&[1, 5, 9]).unwrap(), of(removed).as_ref(), of(added).as_ref());
+        assert_eq!(updated(&[], &[12]), of(&[1, 5, 9, 12]));
+        assert_eq!(updated(&[5], &[]), of(&[1, 9]));
+        assert_eq!(updated(&[9], &[10]), of(&[1, 5, 10]));
+        assert_eq!(updated(&[9], &[8]), None);
+        assert_eq!(updated(&[], &[i64::MAX]), None);
     }
 
     #[test]
     fn a_sum_of_floats_is_never_updated() {
         let float = Part(vec![Some(Value::Float64(0.5))]);
-        assert_eq!(rules(&[Rule::Sum]).updated(&float, None, Some(&float), Overflow::Fail), None);
+        assert_eq!(rules(&[Rule::Sum]).updated(&float, None, Some(&float)), None);
     }
 }

@@ -123,7 +123,9 @@ impl PlanBuilder<'_> {
         let kept = if beside { kept } else { window.windows.align_in(&kept.intersect(&served)) };
         let table = self.catalog.table_by_id(serving.table).filter(|_| !kept.is_empty());
         let columns: Vec<&str> = artifact.columns.iter().map(|c| c.name.as_str()).collect();
-        match table.map(|old| RetainedHistory::of(&artifact.spec, &columns, old, kept, beside)).transpose() {
+        // The author of an outdated definition has not asked for its new types.
+        let converts = Artifact::from_document(&serving.document).is_ok_and(|old| old.is_outdated());
+        match table.map(|old| RetainedHistory::of(&artifact.spec, &columns, old, kept, beside, converts)).transpose() {
             Ok(earlier) => Retention { earlier, dropped },
             Err(_) if continues_totals => refuse("the lifetime totals of expired rows cannot move to a table with other columns, types or keys: define a second table, or discard them with --drop-frozen".into()),
             Err(why) => refuse(format!("cannot keep the rows of earlier windows: {why}")),

@@ -49,7 +49,6 @@ impl TableDecider<'_> {
                 }
             }
         }
-        self.inputs.name_mixed(&mut runs);
         let soon = if is_due && state.mixed.is_empty() { RangeSet::all() } else { RangeSet::empty() };
         state.unsettled = if coming { RangeSet::all() } else { soon.clone() };
         let awaited = self.awaited();

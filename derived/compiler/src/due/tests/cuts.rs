@@ -60,12 +60,6 @@ fn a_stalled_ancestor_is_named_or_waited_for() {
 }
 
 #[test]
-fn without_cuts_published_windows_run_mixed() {
-    let w = diamond("");
-    assert_eq!(decide(&Facts { lacks_cuts: true, ..w.facts() })[1].runs[0].mixed_with, ["g.a"]);
-}
-
-#[test]
 fn an_eager_table_computes_a_window_that_began_during_the_poll_of_its_cut() {
     let mut w = world(&[("a", FROM_EVENTS, &format!("{DAILY}\neager: true"))]);
     w.publish("a", days(1, 3), days(1, 2));

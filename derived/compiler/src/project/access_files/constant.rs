@@ -144,7 +144,7 @@ fn is_exact(text: &str, size: &ExactNumberInfo) -> bool {
     size.is_some_and(|(precision, scale)| Value::parse(ValueType::Decimal { precision, scale }, text).is_ok())
 }
 
-/// Keeps the text if a row filter reads it as the same instant, so that the condition equals the one that an earlier release stored.
+/// Keeps the text if a row filter reads it as the same instant, so that a stored condition stays as its author wrote it.
 fn time(ty: TimeType, text: String) -> Result<Constant> {
     let instant = ty.instant(&text)?;
     let is_day = Value::parse(ValueType::Date, &text).is_ok();

@@ -12,7 +12,7 @@ use common::{Error, Result};
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, UnaryOperator, Value, ValueWithSpan};
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use sql_dialect::{SqlVersion, WarehouseDialect};
+use sql_dialect::WarehouseDialect;
 
 const MAX_RULE_BYTES: usize = 4096;
 /// Keeps the stored JSON within its decoder's nesting limit.
@@ -23,7 +23,7 @@ pub(super) fn parse(sql: &str, table: Option<&Table>) -> Result<RowRule> {
     if sql.len() > MAX_RULE_BYTES {
         return Err(Error::invalid(format!("the condition has {} bytes, and the limit is {MAX_RULE_BYTES}: shorten it", sql.len())));
     }
-    let parsed = Parser::new(&WarehouseDialect(SqlVersion::V2)).with_recursion_limit(MAX_DEPTH).try_with_sql(sql).and_then(|mut parser| {
+    let parsed = Parser::new(&WarehouseDialect).with_recursion_limit(MAX_DEPTH).try_with_sql(sql).and_then(|mut parser| {
         let expr = parser.parse_expr()?;
         parser.expect_token(&Token::EOF).map(|_| expr)
     });

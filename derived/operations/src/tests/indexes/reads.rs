@@ -13,9 +13,9 @@ use common::version::VersionMap;
 use datafusion::physical_plan::{ExecutionPlan, collect, displayable};
 use futures::TryStreamExt;
 use protocol::rpc::master::Command;
+use query::ROWS_EXAMINED;
 use query::distributed::Tasks;
 use query::keyed::{KeyedReader, Path};
-use query::{ROWS_EXAMINED, SqlVersion};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -216,7 +216,7 @@ async fn reads_agree_while_an_index_is_being_built_lags_is_paused_or_is_ahead() 
     let mut answers = Vec::new();
     for table in TWINS {
         let sql = format!("select s, count(*), sum(tag) from {table} where n in (1, 3) group by s");
-        let batches = twins.0.sql.query(SqlVersion::default(), &sql, Vec::new()).await.unwrap();
+        let batches = twins.0.sql.query(&sql, Vec::new()).await.unwrap();
         answers.push(lines(&batches.try_collect::<Vec<_>>().await.unwrap()));
     }
     assert!(answers[0] == answers[1] && !answers[0].is_empty(), "{answers:?}");

@@ -10,7 +10,6 @@ use delta::{StateEntry, StateReader};
 use futures::TryStreamExt;
 use protocol::catalog::{DeltaState, RunRecord, STATE_PREFIX};
 use protocol::rpc::master::{Command, Procedure, Publish};
-use query::SqlVersion;
 use query::distributed::Tasks;
 use runner::publish::claims::Claims;
 use runner::queries::window_plan;
@@ -53,7 +52,7 @@ impl World {
         self.fresh().await;
         let last = self.runs().await.pop().unwrap().path;
         assert!(last.starts_with(path), "{last}");
-        let (session, stored) = (self.sql.session(SqlVersion::V2, HashMap::new()).unwrap(), format!("select * from {TABLE}"));
+        let (session, stored) = (self.sql.session(HashMap::new()).unwrap(), format!("select * from {TABLE}"));
         let plan = query::plan(&session, &format!("(({sql}) except all {stored}) union all ({stored} except all ({sql}))")).await;
         let differing = window_plan::run(&session, plan.unwrap()).await.unwrap().batches;
         assert!(differing.iter().all(|batch| batch.num_rows() == 0), "{differing:?}");

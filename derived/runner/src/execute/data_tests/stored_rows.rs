@@ -26,7 +26,7 @@ pub async fn failures<'a>(sql: &Sql, artifact: &'a Artifact, table: &Table, vers
         let is_of_current = test.target().is_some();
         queries.extend(referenced.map(|referenced| TestQuery { test, rows: table.name.clone(), is_of_current, referenced }));
     }
-    let mut session = sql.session(artifact.sql_version, HashMap::from([(table.id, VersionMap::whole(version))]))?;
+    let mut session = sql.session(HashMap::from([(table.id, VersionMap::whole(version))]))?;
     let mut found = Evaluation { session: &session, artifact, table }.failures(&queries).await;
     if found.as_ref().is_err_and(|error| error.has_reason(Reason::OutOfMemory)) {
         Footprint::Reduced.apply(&mut session);

@@ -25,7 +25,7 @@ async fn run(yaml: &str, input: Value, range: Option<(&str, &str)>) -> Result<Ve
     let compiled = compiled(&[("derived/x.yaml", yaml)]);
     let artifact = compiled.artifacts().next().unwrap();
     let table = Arc::new(Table::create(TableId(2), TableKind::Derived, artifact.spec.clone()).unwrap());
-    let rehearsal = InMemoryRun::new(query::SqlVersion::V2, &[(events(), &rows(input))])?;
+    let rehearsal = InMemoryRun::new(&[(events(), &rows(input))])?;
     let at = |text: &str| Micros::parse(text).unwrap();
     let found = rehearsal.compute(artifact, &table, range.map(|(s, e)| (at(s), at(e))), true).await?;
     Ok(found.iter().map(|row| row.iter().map(|(k, v)| format!("{k}={v}")).collect::<Vec<_>>().join(" ")).collect())

@@ -146,7 +146,7 @@ impl Chunk {
         let (table, artifact) = (&job.work.table, &job.work.artifact);
         let mut encoder = PartsEncoder::new(table, artifact, rules);
         encoder.push_packed(self.output.iter().map(|entry| (entry.key.clone(), entry.time, entry.body.clone())))?;
-        let (parts, fold) = (encoder.finish()?, Fold { table, rules, version: artifact.sql_version });
+        let (parts, fold) = (encoder.finish()?, Fold { table, rules });
         if artifact.window.is_none() {
             // Without windows a key has one part, which is its row.
             return self.plain_delta(job, &fold.rows(&parts)?);

@@ -108,12 +108,12 @@ impl Partition {
     }
 
     async fn test(&mut self) -> Result<()> {
-        let (work, rows) = (&self.job.work, std::mem::take(&mut self.untested));
+        let rows = std::mem::take(&mut self.untested);
         let Some(tests) = row_tests(&self.job, self.retests).filter(|_| rows.bytes() > 0) else {
             return Ok(());
         };
         let sql = self.sql.take().map_or_else(|| Sql::new(self.cluster.clone()), Ok)?;
-        let session = self.sql.insert(sql).session(work.artifact.sql_version, HashMap::new())?;
+        let session = self.sql.insert(sql).session(HashMap::new())?;
         let (catalog, rows) = (self.cluster.catalog(), rows.rows().collect::<Vec<_>>());
         tests.check(&session, Targets::Deployed(&catalog), &rows, OwnRows::default()).await
     }

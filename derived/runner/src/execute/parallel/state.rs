@@ -61,7 +61,7 @@ pub fn encode(cluster: Arc<Cluster>, job: Arc<Job>, query: StateQuery, rows: Bat
 }
 
 async fn delta_plan(cluster: Arc<Cluster>, job: &Job, query: &StateQuery) -> Result<Arc<DeltaPlan>> {
-    let session = Sql::new(cluster)?.session(job.work.artifact.sql_version, HashMap::new())?;
+    let session = Sql::new(cluster)?.session(HashMap::new())?;
     let planned = DeltaPlans::default().fresh(&session, &job.work, &query.lookback).await?;
     let differs = || Error::invalid("a stage worker has derived another delta plan from the SQL");
     planned.ok().filter(|plan| stamp_of(plan) == query.stamp).ok_or_else(differs)

@@ -9,7 +9,7 @@ use crate::run_spec::RunSpec;
 use crate::table::diff::{Diff, DiffBuilder, Scope};
 use crate::table::encode::{Output, OutputCell};
 use crate::table::merge_diff::{MergeDiffBuilder, Parts, stored_parts};
-use crate::table::merge_parts::{Fold, PartsEncoder, overflow};
+use crate::table::merge_parts::{Fold, PartsEncoder};
 use crate::table::snapshot::{MAX_KEYS, TargetSnapshot};
 use crate::table::stored_row::{StoredRow, value_in};
 use crate::table::weighted_delta::Applied;
@@ -131,14 +131,14 @@ impl<'a> MergeStep<'a> {
             return Ok(added.filter(|_| removed.is_none()).cloned());
         };
         let (removed, added) = (decode(removed)?, decode(added)?);
-        let updated = self.rules.updated(&old, removed.as_ref(), added.as_ref(), overflow(self.work.artifact.sql_version));
+        let updated = self.rules.updated(&old, removed.as_ref(), added.as_ref());
         Ok(updated.map(|part| part.encode()).transpose()?)
     }
 
     /// `parts` has all parts in the run's windows of each touched key.
     fn compare(&self, mut parts: PartsByKey, at: Micros) -> Result<Diff> {
         let (work, windows) = (self.work, self.work.windows());
-        let fold = Fold { table: &work.table, rules: self.rules, version: work.artifact.sql_version };
+        let fold = Fold { table: &work.table, rules: self.rules };
         parts.retain(|_, parts| !parts.is_empty());
         if work.artifact.window.is_none() {
             let rows = fold.rows(&parts)?;
@@ -166,7 +166,6 @@ fn lookup_columns(artifact: &Artifact, schema: &Schema) -> Vec<usize> {
 pub fn routine_lookup(artifact: &Artifact, schema: &Schema) -> Option<Vec<usize>> {
     let Strategy::Merge(rules) = &artifact.strategy else { return None };
     let is_number = |name: &str| matches!(artifact.spec.type_of(name), Some(ValueType::Int64 | ValueType::Decimal { .. }));
-    let is_summed = |name: &str| is_number(name) && !artifact.sql_version.is_v1();
-    let needs_rows = rules.columns.iter().any(|c| c.rule.needs_order() || (c.rule == Rule::Sum && !is_summed(&c.name)));
+    let needs_rows = rules.columns.iter().any(|c| c.rule.needs_order() || (c.rule == Rule::Sum && !is_number(&c.name)));
     needs_rows.then(|| lookup_columns(artifact, schema))
 }

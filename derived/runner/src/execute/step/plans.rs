@@ -8,10 +8,9 @@ use common::Result;
 use common::ids::{SchemaVersion, TableId};
 use common::version::RangeSet;
 use datafusion::execution::session_state::SessionState;
-use delta::{DeltaPlan, Layout, Unsupported};
+use delta::{DeltaPlan, Unsupported};
 use parking_lot::Mutex;
 use query::from_datafusion;
-use sql_dialect::SqlVersion;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -25,7 +24,6 @@ pub type Planned = std::result::Result<Arc<DeltaPlan>, Unsupported>;
 #[derive(PartialEq)]
 struct PlanKey {
     sql: String,
-    version: SqlVersion,
     inputs: Vec<(TableId, SchemaVersion)>,
     fingerprint: String,
     /// The run's windows, and its lookback range.
@@ -48,11 +46,9 @@ impl DeltaPlans {
         let key = key_of(work, lookback);
         let found =
             self.cached.lock().iter().find(|(table, known, _)| *table == work.table.id && *known == key).map(|entry| entry.2.clone());
-        // Another process may have rebuilt the state in another layout.
-        let stamp = work.delta.as_ref().map(|last| last.stamp).filter(|stamp| *stamp != 0);
-        match found.filter(|planned| planned.as_ref().ok().zip(stamp).is_none_or(|(plan, stamp)| stamp_of(plan) == stamp)) {
+        match found {
             Some(planned) => Ok(self.keep(work, key, planned)),
-            None => self.with_stamp(session, work, lookback, stamp).await,
+            None => self.fresh(session, work, lookback).await,
         }
     }
 
@@ -61,13 +57,6 @@ impl DeltaPlans {
     /// # Errors
     /// `InvalidArgument` if the SQL cannot be planned.
     pub async fn fresh(&self, session: &SessionState, work: &RunSpec, lookback: &RangeSet) -> Result<Planned> {
-        // The other windows keep their state, and a dry run must compute as the last run did.
-        let last = work.delta.as_ref().filter(|_| work.ranges.is_some() || work.is_dry_run);
-        self.with_stamp(session, work, lookback, last.map(|last| last.stamp)).await
-    }
-
-    /// The plan has the layout of release 0.3.0 if that gives it this stamp.
-    async fn with_stamp(&self, session: &SessionState, work: &RunSpec, lookback: &RangeSet, stamp: Option<u64>) -> Result<Planned> {
         let Some(query) = work.single_query(lookback) else { return Ok(Err(Unsupported("each of its windows has its own query".into()))) };
         let clocked = work.artifact.uses_run_time.then(|| delta::with_clock(&query.sql, session));
         let (sql, session) = clocked.as_ref().map_or((&query.sql, session), |(sql, session)| (sql, session));
@@ -79,19 +68,15 @@ impl DeltaPlans {
             Err(_) if clocked.is_some() => return Ok(Err(Unsupported("it cannot be planned without the value of now()".into()))),
             optimized => optimized?,
         };
-        let laid_out = |layout| -> Planned {
-            let plan = DeltaPlan::of_inputs(&optimized, session, layout, work.inputs.iter().map(|input| input.table.as_ref()))?
-                .with_result_lookup(routine_lookup(&work.artifact, optimized.schema().as_arrow()));
-            Ok(Arc::new(match (RunWindows::of(work, lookback), work.run_time) {
+        let inputs = work.inputs.iter().map(|input| input.table.as_ref());
+        let planned = DeltaPlan::of_inputs(&optimized, session, work.artifact.state_layout(), inputs).map(|plan| {
+            let plan = plan.with_result_lookup(routine_lookup(&work.artifact, optimized.schema().as_arrow()));
+            Arc::new(match (RunWindows::of(work, lookback), work.run_time) {
                 (Some(windows), _) => windows.plan(plan, work),
                 (None, Some(time)) => plan.at(time, session),
                 (None, None) => plan,
-            }))
-        };
-        let has_stamp = |plan: &Arc<DeltaPlan>| stamp.is_none_or(|stamp| stamp == 0 || stamp == stamp_of(plan));
-        let planned = laid_out(work.artifact.state_layout());
-        let planned =
-            planned.map(|plan| if has_stamp(&plan) { plan } else { laid_out(Layout::Basic).ok().filter(has_stamp).unwrap_or(plan) });
+            })
+        });
         Ok(self.keep(work, key_of(work, lookback), planned))
     }
 
@@ -109,7 +94,7 @@ impl DeltaPlans {
 fn key_of(work: &RunSpec, lookback: &RangeSet) -> PlanKey {
     let inputs = work.inputs.iter().map(|input| (input.table.id, input.table.schema_version)).collect();
     let (fingerprint, windows) = (work.fingerprint.clone(), (work.windows(), lookback.clone()));
-    PlanKey { sql: work.artifact.sql.clone(), version: work.artifact.sql_version, inputs, fingerprint, windows }
+    PlanKey { sql: work.artifact.sql.clone(), inputs, fingerprint, windows }
 }
 
 /// The stamp of a plan in the catalog, where 0 stands for none.

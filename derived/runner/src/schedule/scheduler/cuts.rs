@@ -20,16 +20,12 @@ use std::time::Duration;
 
 /// How long the loop waits for the masters to take a proposal.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often masters that make no cuts are asked again.
-const UPGRADE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How often a table is called outdated between two full decisions. Two runners that disagree would do it without a pause.
 const MAX_OUTDATED: u8 = 5;
 
 /// What the loop keeps of its proposals.
 #[derive(Debug, Default)]
 pub(super) struct Proposed {
-    /// Monotonic: when the masters last failed to make a first cut.
-    refused_at: Option<Duration>,
     /// The tables of the last proposal. They are looked at again, because it may have been lost.
     tables: Vec<TableId>,
     /// Those that are leaving their cut, and must not start another run for it.
@@ -47,19 +43,13 @@ pub(super) struct Proposed {
 }
 
 impl Scheduler {
-    /// Whether the masters run an earlier release.
-    pub(super) fn lacks_cuts(&self) -> bool {
-        self.proposed.refused_at.is_some()
-    }
-
     /// A one-time updater does without cuts, because nothing would bring its ancestors to one. It waits for their due windows.
     fn uses_cuts(&self) -> bool {
-        !self.lacks_cuts() && !matches!(self.peers.scope(), Scope::Once(_))
+        !matches!(self.peers.scope(), Scope::Once(_))
     }
 
-    /// Begins to use cuts once the masters have made one.
-    pub(super) fn follow_upgrade(&mut self) {
-        self.proposed.refused_at.take_if(|_| !self.executor.cluster.catalog().cuts.is_empty());
+    /// Tells the tracker which tables this runner sees, and whether it uses cuts.
+    pub(super) fn follow_scope(&mut self) {
         self.tracker.is_partial = self.peers.scope().table().is_some();
         self.tracker.use_cuts(self.uses_cuts());
     }
@@ -70,13 +60,7 @@ impl Scheduler {
         let findings =
             Findings { tick, tracker: &self.tracker, decisions: &self.decider, is_running: &|name| self.running.contains_key(name) };
         if !self.uses_cuts() {
-            let now = self.executor.cluster.clock().monotonic();
-            let asks = self.proposed.refused_at.is_some_and(|at| at + UPGRADE_CHECK_INTERVAL <= now);
-            return if asks {
-                findings.proposal(&tick.catalog.definitions.keys().take(1).cloned().collect(), false)
-            } else {
-                Proposal::default()
-            };
+            return Proposal::default();
         }
         let mut proposal = findings.proposal(
             &decided.iter().chain(self.proposed.tables.iter().filter_map(name_of)).cloned().collect(),
@@ -147,19 +131,9 @@ impl Scheduler {
         if proposal.is_empty() || !cluster.can_run() {
             return;
         }
-        let now = cluster.clock().monotonic();
-        let submitted = async move { tokio::time::timeout(PROPOSAL_TIMEOUT, cluster.submit(Command::Cuts(Box::new(proposal)))).await };
-        if let Some(refused_at) = &mut self.proposed.refused_at {
-            *refused_at = now;
-            // The answer can take seconds while a master is down. The catalog shows a success.
-            tokio::spawn(submitted);
-        } else if let Err(error) = submitted.await.unwrap_or_else(|_| Err(common::Error::deadline("the masters did not answer"))) {
-            if self.executor.cluster.catalog().cuts.is_empty() {
-                tracing::warn!(%error, "the masters make no cuts; until they do, runs read the newest version of each input");
-                self.proposed.refused_at = Some(now);
-            } else {
-                tracing::debug!(%error, "cannot propose a cut");
-            }
+        let submitted = tokio::time::timeout(PROPOSAL_TIMEOUT, cluster.submit(Command::Cuts(Box::new(proposal)))).await;
+        if let Err(error) = submitted.unwrap_or_else(|_| Err(common::Error::deadline("the masters did not answer"))) {
+            tracing::debug!(%error, "cannot propose a cut");
         }
     }
 

@@ -4,7 +4,6 @@ use super::Scheduler;
 use crate::detect::input_tracker::Tick;
 use crate::report::alerts::{self, AlertInputs};
 use crate::report::lags::LagInputs;
-use crate::report::source_freshness;
 use crate::run_spec::RunSpec;
 use common::time::Micros;
 use derived::due::LastRun;
@@ -33,7 +32,6 @@ impl Scheduler {
             self.states.retain(catalog);
             self.retries.retain(catalog);
             self.run_elsewhere.retain(|table| catalog.published(*table).is_some());
-            self.shared.set_sources_of_readers(source_freshness::of_readers(catalog, self.tracker.artifacts()));
         }
         let definitions: Vec<&Definition> = match tick.touched.as_ref().filter(|_| !all) {
             Some(touched) => touched.union(&self.touched).filter_map(|name| catalog.definition(name)).collect(),

@@ -40,7 +40,7 @@ impl OutputCell {
     }
 }
 
-/// A digest of cells, the same in every process and release. It overwrites `scratch`.
+/// A digest of cells, the same in every process and build. It overwrites `scratch`.
 pub(super) fn hash_of<'a>(cells: impl IntoIterator<Item = EditCell<'a>>, scratch: &mut Vec<u8>) -> [u8; 32] {
     scratch.clear();
     for cell in cells {

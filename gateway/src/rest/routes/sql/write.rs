@@ -17,7 +17,6 @@ use common::{Error, Reason, Result};
 use datafusion::common::ScalarValue;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
-use query::{ResultForms, SqlVersion};
 use serde_json::value::RawValue;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -43,9 +42,6 @@ pub(crate) async fn run(app: &Arc<App>, head: &Parts, body: Bytes, registration:
         encode::Csv::accepted(&head.headers)?;
     }
     let query: Query = json::document(head, body).await?;
-    if query.sql_version == Some(SqlVersion::V1) {
-        return Err(Error::invalid("DML and DDL have only SQL version 2: leave out sql_version").into());
-    }
     let execute = app.sql_writer.ok_or_else(|| Error::refused("this process runs no DML or DDL: send the request to a gateway"))?;
     let author = author::of(&head.headers)?;
     let write = SqlWrite {
@@ -66,7 +62,7 @@ pub(crate) async fn run(app: &Arc<App>, head: &Parts, body: Bytes, registration:
         );
     }
     let rows = RecordBatchStreamAdapter::new(outcome.returned.schema(), futures::stream::iter([Ok(outcome.returned)]));
-    Ok((headers, answer(app, &head.headers, Box::pin(rows), ResultForms::V2, began).await?).into_response())
+    Ok((headers, answer(app, &head.headers, Box::pin(rows), began).await?).into_response())
 }
 
 /// A number with a fraction is a decimal, as in SQL text. A float would lose digits on its way into a decimal column.
@@ -92,8 +88,8 @@ fn headers_of(outcome: &SqlOutcome) -> HeaderMap {
 /// The JSON result of a query, with three more members.
 fn document(SqlOutcome { command, rows_affected, notices, returned }: &SqlOutcome, elapsed: Duration) -> Result<String> {
     let mut out = String::new();
-    json_head(returned.schema_ref(), &ResultForms::V2, &mut out);
-    encode::json_rows(returned, &ResultForms::V2, true, &mut out)?;
+    json_head(returned.schema_ref(), &mut out);
+    encode::json_rows(returned, true, &mut out)?;
     let more = serde_json::json!({ "command": command, "rows_affected": rows_affected, "notices": notices }).to_string();
     Ok(format!("{out}{},{}", json_end(elapsed).trim_end_matches('}'), &more[1..]))
 }

@@ -9,7 +9,7 @@ use crate::plan_traversal::{PlanNode, TreeNode};
 use datafusion::arrow::array::{Array, AsArray, make_comparator};
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::{DataType, IntervalMonthDayNanoType, IntervalUnit};
-use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::utils::normalize_float_zero;
 use datafusion::common::{DFSchema, Result};
 use datafusion::functions_nested::expr_fn::{array_max, make_array};
@@ -97,18 +97,6 @@ impl OptimizerRule for CompareLists {
     }
 }
 
-/// The phrase for an analyzed plan whose results can differ without [`CompareLists`], as in version 1 and in release 0.2.0.
-pub(crate) fn list_correction(plan: &LogicalPlan) -> Option<&'static str> {
-    let search = plan.apply_plans(|node| {
-        let schema = merge_schema(&node.inputs());
-        node.apply_exprs(|expr| {
-            let found = expr.exists(|part| Ok(lowered(part, &schema).is_some()))?;
-            Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
-        })
-    });
-    (!matches!(search, Ok(TreeNodeRecursion::Continue))).then_some("a comparison of lists with nulls or intervals")
-}
-
 fn has_intervals(ty: &DataType) -> bool {
     matches!(ty, DataType::List(item) if *item.data_type() == INTERVAL || has_intervals(item.data_type()))
 }
@@ -148,9 +136,7 @@ fn lowered(expr: &Expr, schema: &DFSchema) -> Option<Expr> {
 
 #[cfg(test)]
 mod tests {
-    use super::list_correction;
-    use crate::SqlVersion;
-    use crate::testing::{analyzed, check};
+    use crate::testing::check;
 
     #[tokio::test]
     async fn null_elements_are_greatest_and_intervals_have_a_length() {
@@ -167,11 +153,5 @@ mod tests {
             (intervals("array_position(array[interval '1 hour', d], h)"), "2"),
         ])
         .await;
-    }
-
-    #[tokio::test]
-    async fn only_affected_comparisons_are_reported() {
-        assert!(list_correction(&analyzed("select array[1] < array[2]", SqlVersion::V1).await).is_some());
-        assert!(list_correction(&analyzed("select array[1] = array[2], 1 < 2", SqlVersion::V1).await).is_none());
     }
 }

@@ -5,7 +5,6 @@
 
 use super::accumulators::passes;
 use super::float_sum::{ExactFloatSum, InlineSum};
-use crate::SqlVersion;
 use crate::plan_traversal::{PlanNode, TreeNode};
 use datafusion::arrow::array::LargeBinaryBuilder;
 use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray, Float64Array, LargeBinaryArray};
@@ -27,7 +26,7 @@ const PARTS_BYTES: usize = 32;
 ///
 /// # Errors
 /// The plan cannot be rewritten.
-pub fn make_sums_exact(plan: LogicalPlan, version: SqlVersion) -> Result<LogicalPlan> {
+pub fn make_sums_exact(plan: LogicalPlan) -> Result<LogicalPlan> {
     let rewritten = plan.transform_plans_up(|node| {
         let LogicalPlan::Aggregate(aggregate) = &node else { return Ok(Transformed::no(node)) };
         let input = aggregate.input.schema().clone();
@@ -40,7 +39,7 @@ pub fn make_sums_exact(plan: LogicalPlan, version: SqlVersion) -> Result<Logical
                     && call.params.order_by.is_empty()
                     && matches!(call.params.args.as_slice(), [arg] if is_float(arg))
                 {
-                    call.func = function(Kind::Rounded { is_mean: call.func.name() == "avg", checks_overflow: !version.is_v1() });
+                    call.func = exact_float_sum(call.func.name() == "avg");
                     return Ok(Transformed::yes(part));
                 }
                 Ok(Transformed::no(part))
@@ -50,10 +49,10 @@ pub fn make_sums_exact(plan: LogicalPlan, version: SqlVersion) -> Result<Logical
     Ok(rewritten?.data)
 }
 
-/// The exact `sum` or `avg` of `float64` values under [`SqlVersion::V2`]. It also runs over sliding window frames.
+/// The exact `sum` or `avg` of `float64` values. It also runs over sliding window frames.
 #[must_use]
 pub fn exact_float_sum(is_mean: bool) -> Arc<AggregateUDF> {
-    function(Kind::Rounded { is_mean, checks_overflow: true })
+    function(Kind::Rounded { is_mean })
 }
 
 /// Whether this is one of the exact functions: those of [`make_sums_exact`], or [`exact_sum_state`].
@@ -70,9 +69,7 @@ pub fn exact_sum_state() -> Arc<AggregateUDF> {
 
 /// All variants.
 pub(super) fn functions() -> Vec<Arc<AggregateUDF>> {
-    let rounded = [(false, false), (false, true), (true, false), (true, true)];
-    let rounded = rounded.map(|(is_mean, checks_overflow)| Kind::Rounded { is_mean, checks_overflow });
-    rounded.into_iter().chain([Kind::State]).map(function).collect()
+    [Kind::Rounded { is_mean: false }, Kind::Rounded { is_mean: true }, Kind::State].map(function).into()
 }
 
 fn function(kind: Kind) -> Arc<AggregateUDF> {
@@ -84,17 +81,16 @@ enum Kind {
     /// See [`ExactFloatSum::finish`].
     Rounded {
         is_mean: bool,
-        checks_overflow: bool,
     },
     State,
 }
 
 impl Kind {
     fn results(self, sums: &[ExactFloatSum]) -> Result<ArrayRef> {
-        let Self::Rounded { is_mean, checks_overflow } = self else {
+        let Self::Rounded { is_mean } = self else {
             return Ok(Arc::new(LargeBinaryArray::from_iter_values(sums.iter().map(ExactFloatSum::to_bytes))));
         };
-        let results = sums.iter().map(|sum| sum.finish(is_mean, checks_overflow)).collect::<Result<Vec<_>>>()?;
+        let results = sums.iter().map(|sum| sum.finish(is_mean)).collect::<Result<Vec<_>>>()?;
         Ok(Arc::new(Float64Array::from(results)))
     }
 }
@@ -108,7 +104,7 @@ struct ExactSum {
 impl AggregateUDFImpl for ExactSum {
     fn name(&self) -> &str {
         match self.kind {
-            Kind::Rounded { is_mean: true, .. } => "avg",
+            Kind::Rounded { is_mean: true } => "avg",
             Kind::Rounded { .. } => "sum",
             Kind::State => "sum_state",
         }
@@ -251,9 +247,7 @@ impl GroupsAccumulator for Grouped {
     fn evaluate(&mut self, emit_to: EmitTo) -> Result<ArrayRef> {
         let sums = emit_to.take_needed(&mut self.sums).into_iter();
         Ok(match self.kind {
-            Kind::Rounded { is_mean, checks_overflow } => {
-                Arc::new(Float64Array::from(sums.map(|sum| sum.finish(is_mean, checks_overflow)).collect::<Result<Vec<_>>>()?))
-            }
+            Kind::Rounded { is_mean } => Arc::new(Float64Array::from(sums.map(|sum| sum.finish(is_mean)).collect::<Result<Vec<_>>>()?)),
             Kind::State => Arc::new(LargeBinaryArray::from_iter_values(sums.map(|sum| sum.into_exact().to_bytes()))),
         })
     }

@@ -160,11 +160,11 @@ impl ExactFloatSum {
     /// The sum or the mean. `None` without values.
     ///
     /// # Errors
-    /// With `checks_overflow`, the sum of finite values is out of range. Otherwise it becomes infinite.
-    pub fn finish(&self, is_mean: bool, checks_overflow: bool) -> Result<Option<f64>> {
+    /// The sum of finite values is out of range.
+    pub fn finish(&self, is_mean: bool) -> Result<Option<f64>> {
         let finite = if self.overflow == 0.0 { self.rounded() } else { self.overflow };
         let special = SPECIALS.into_iter().zip(self.specials).filter(|(_, count)| *count > 0).map(|(value, _)| value).reduce(|a, b| a + b);
-        if checks_overflow && special.is_none() && !finite.is_finite() {
+        if special.is_none() && !finite.is_finite() {
             let message = format!("double precision out of range: {}", if is_mean { "avg" } else { "sum" });
             return Err(into_datafusion(Reason::NumericValueOutOfRange.error(message)));
         }
@@ -223,10 +223,10 @@ impl InlineSum {
     }
 
     /// As [`ExactFloatSum::finish`].
-    pub(super) fn finish(self, is_mean: bool, checks_overflow: bool) -> Result<Option<f64>> {
+    pub(super) fn finish(self, is_mean: bool) -> Result<Option<f64>> {
         let total = self.pair.high + self.pair.low;
         if self.rest.is_some() || !total.is_finite() {
-            return self.into_exact().finish(is_mean, checks_overflow);
+            return self.into_exact().finish(is_mean);
         }
         Ok((self.count > 0).then(|| if is_mean { total / self.count as f64 } else { total }))
     }
@@ -247,7 +247,7 @@ mod tests {
     }
 
     fn sum(values: &[f64], piece: usize) -> Option<f64> {
-        merged(values, piece).finish(false, true).unwrap()
+        merged(values, piece).finish(false).unwrap()
     }
 
     /// Integers of both signs and of up to 91 bits.
@@ -269,11 +269,10 @@ mod tests {
     #[test]
     fn special_values_behave_as_in_a_plain_sum() {
         assert_eq!(sum(&[], 1), None);
-        assert_eq!(merged(&[1.0, 2.0], 1).finish(true, true).unwrap(), Some(1.5));
+        assert_eq!(merged(&[1.0, 2.0], 1).finish(true).unwrap(), Some(1.5));
         assert_eq!(sum(&[1.0, f64::INFINITY], 1), Some(f64::INFINITY));
         assert!(sum(&[f64::NEG_INFINITY, f64::INFINITY], 1).unwrap().is_nan());
-        assert!(merged(&[f64::MAX; 2], 2).finish(false, true).unwrap_err().to_string().contains("out of range"));
-        assert_eq!(merged(&[f64::MAX; 2], 1).finish(false, false).unwrap(), Some(f64::INFINITY));
+        assert!(merged(&[f64::MAX; 2], 2).finish(false).unwrap_err().to_string().contains("out of range"));
     }
 
     #[test]
@@ -282,14 +281,14 @@ mod tests {
         let (mut total, mut expected) = (merged(&kept, 1), merged(&kept, 3));
         let passing: Vec<f64> = scattered().into_iter().chain(SPECIALS).chain([1e20, 0.3]).collect();
         passing.iter().for_each(|value| total.add_times(*value, 7));
-        assert!(total.finish(false, true).unwrap().unwrap().is_nan());
+        assert!(total.finish(false).unwrap().unwrap().is_nan());
         for times in [-3, -4] {
             passing.iter().for_each(|value| total.add_times(*value, times));
         }
         total.normalize();
         expected.normalize();
         assert_eq!(total.to_bytes(), expected.to_bytes());
-        assert_eq!(total.finish(false, true).unwrap(), sum(&kept, 1));
+        assert_eq!(total.finish(false).unwrap(), sum(&kept, 1));
         assert!(!total.is_inconsistent());
         total.add_times(f64::NAN, -1);
         assert!(total.is_inconsistent());
@@ -308,7 +307,7 @@ mod tests {
             chosen[2..].iter().for_each(|value| second.add(*value));
             second.write(&mut bytes);
             first.merge(&bytes).unwrap();
-            let means = [exact.finish(true, true), batched.finish(true, true), first.finish(true, true)];
+            let means = [exact.finish(true), batched.finish(true), first.finish(true)];
             let means = means.map(|mean| mean.unwrap().map(f64::to_bits));
             assert_eq!(means, [means[0]; 3], "{chosen:?}");
         }

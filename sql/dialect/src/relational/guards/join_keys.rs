@@ -34,7 +34,7 @@ impl OptimizerRule for KeepSpanningKeys {
 }
 
 /// Whether a key reads both sides of one of the inner joins at the top of `input`.
-pub(in crate::relational) fn spans_tables(key: &Expr, input: &LogicalPlan) -> bool {
+fn spans_tables(key: &Expr, input: &LogicalPlan) -> bool {
     let LogicalPlan::Join(join) = input else { return false };
     let has_all = |side: &&LogicalPlan| key.column_refs().iter().all(|column| side.schema().has_column(column));
     join.join_type == JoinType::Inner && input.inputs().into_iter().find(has_all).is_none_or(|side| spans_tables(key, side))

@@ -23,7 +23,6 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::aggregate_statistics::AggregateStatistics;
 use datafusion::physical_optimizer::filter_pushdown::FilterPushdown;
 pub(crate) use dependencies::mark_grouped;
-pub(super) use join_keys::spans_tables;
 pub use properties::HidePropertiesExec;
 use std::sync::Arc;
 

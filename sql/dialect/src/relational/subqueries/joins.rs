@@ -112,10 +112,6 @@ fn is_misjoined(body: &LogicalPlan) -> bool {
         || (is_plain_aggregate(body) && !body.expressions().iter().all(Expr::any_column_refs))
 }
 
-pub(in crate::relational) fn is_misjoined_lateral(node: &LogicalPlan) -> bool {
-    matches!(node, LogicalPlan::Join(join) if plain_subquery(join).is_some_and(is_misjoined))
-}
-
 /// Applies DataFusion's rule, which reads the left input only once, to the shapes that it gets right.
 fn without_domain(node: &Join, names: &Names<'_>) -> Option<LogicalPlan> {
     plain_subquery(node).filter(|body| !is_misjoined(body))?;

@@ -26,7 +26,7 @@ pub(super) fn conditions(limit: &Limit, mut position: Expr, count: impl Fn(&Expr
 }
 
 /// Whether a limit only skips rows. DataFusion removes the sort below it, or moves a later sort below it.
-pub(in crate::relational) fn only_skips(limit: &Limit) -> bool {
+pub(super) fn only_skips(limit: &Limit) -> bool {
     let is_null = |count: &Expr| count.exists(|part| Ok(part.as_literal().is_some_and(ScalarValue::is_null))).unwrap_or(true);
     limit.fetch.as_deref().is_none_or(is_null)
         && matches!(limit.get_skip_type(), Ok(SkipType::Literal(1..) | SkipType::UnsupportedExpr))

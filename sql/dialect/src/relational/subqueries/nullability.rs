@@ -15,12 +15,6 @@ fn may_be_empty(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarSubquery(query) if !has_one_row(&query.subquery) && !needs_join(expr))
 }
 
-/// Whether a node has a subquery that can be null, but does not say so.
-pub(in crate::relational) fn hides_null(node: &LogicalPlan) -> bool {
-    subquery_exprs(node).iter().any(|e| may_be_empty(e) && matches!(e.nullable(&DFSchema::empty()), Ok(false)))
-        || !stale_references(node).is_empty()
-}
-
 /// Whether an expression is a scalar subquery, correlated or not, that can be empty although its column is never null.
 pub(super) fn becomes_nullable(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarSubquery(query) if !has_one_row(&query.subquery)) && matches!(expr.nullable(&DFSchema::empty()), Ok(false))

@@ -197,7 +197,7 @@ impl<F: FnMut(&mut Expr) -> Result<()>> VisitorMut for Scope<F> {
 mod tests {
     #[test]
     fn all_aggregates_are_known() {
-        let session = crate::testing::session(crate::SqlVersion::V2);
+        let session = crate::testing::session();
         let unknown: Vec<_> = session.aggregate_functions().keys().filter(|name| !super::AGGREGATES.contains(*name)).collect();
         assert!(unknown.is_empty(), "{unknown:?}");
     }

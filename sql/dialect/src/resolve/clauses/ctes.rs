@@ -4,7 +4,6 @@ use super::tables::rename_columns;
 use crate::resolve::binder::Binder;
 use crate::resolve::nodes::{self, contains, ident, normalized, query_in};
 use crate::resolve::provider::table_references;
-use crate::resolve::repair::Repair;
 use crate::resolve::scope::{Cte, Output};
 use crate::traversal::{Visit, visit_relations};
 use common::{Error, Reason, Result};
@@ -39,7 +38,6 @@ impl Binder<'_> {
                 super::search_cycle::check_absent(&cte)?;
                 // The planner takes any union here for a recursion, and ignores its other clauses.
                 if matches!(*cte.query.body, SetExpr::SetOperation { .. }) {
-                    self.repair_if(is_limited(&cte.query), Repair::UnionInRecursiveWith);
                     cte.query = nodes::query(SetExpr::Query(cte.query));
                 }
                 self.plain_cte(&mut cte)?;
@@ -52,7 +50,6 @@ impl Binder<'_> {
     fn plain_cte(&mut self, cte: &mut ast::Cte) -> Result<()> {
         super::search_cycle::check_absent(cte)?;
         let mut columns = self.subquery(&mut cte.query)?;
-        self.reads_positions |= !cte.alias.columns.is_empty() && self.lists_merged_columns;
         self.fix_wildcards(&cte.alias);
         rename_columns(&mut cte.alias, &mut columns)?;
         self.declare(cte, Some(columns));

@@ -5,7 +5,6 @@ use super::tables::enclose_function;
 use crate::grammar::JOIN_ALIAS;
 use crate::resolve::binder::Binder;
 use crate::resolve::nodes::{binary, combine, expand, normalized};
-use crate::resolve::repair::Repair;
 use crate::resolve::scope::{Column, Namespace, Origin, Output, Relation, named};
 use crate::resolve::value_type::Type;
 use common::{Reason, Result};
@@ -70,10 +69,6 @@ impl Binder<'_> {
         let alias = take_alias(constraint);
         let keys = keys(constraint, &left, &right)?;
         let is_natural = natural.inspect(|right| self.list_join_keys(*right, &keys)).is_some();
-        self.repair_if(is_natural && keys.iter().any(|[a, b]| a.output.planned != b.output.planned), Repair::ImplicitName);
-        self.repair_if(is_natural && keys.is_empty() && kind == Kind::Left, Repair::MergedColumn);
-        let are_keys_first = keys.iter().zip(&left.columns).all(|([key, _], column)| Rc::ptr_eq(key, column));
-        self.moves_columns |= (is_natural && !keys.is_empty()) || (!are_keys_first && self.level().relations.len() > 2);
         if is_natural || !keys.is_empty() {
             *constraint = compare_keys(&keys, asof.as_ref().is_some_and(|asof| asof.match_condition.is_none()));
         }
@@ -116,7 +111,6 @@ impl Binder<'_> {
     fn merge(&mut self, kind: Kind, [left, right]: &Key) -> Result<Rc<Column>> {
         let (kept, other) = if kind == Kind::Right { (right, left) } else { (left, right) };
         let widens = kept.output.ty.is_coarser_than(&other.output.ty);
-        self.repair_if(widens && kind != Kind::Full, Repair::MergedColumn);
         let (value, ty) = if kind == Kind::Full || widens {
             (expand("coalesce($1, $2)", &[&kept.value, &other.value])?, Type::common([kept.output.ty.clone(), other.output.ty.clone()]))
         } else {

@@ -15,7 +15,6 @@ use crate::resolve::nodes::{
     self, aliased, canonical, contains, each_operand, expand, ident, is_call_of, literal, normalized, position, query_in, reference,
     table_alias, unnested,
 };
-use crate::resolve::repair::Repair;
 use crate::resolve::scope::{Clause, Item, Output, named};
 use crate::traversal::visit_expressions;
 use common::{Reason, Result};
@@ -111,12 +110,7 @@ impl Binder<'_> {
 
     fn sort_key(&mut self, mut key: Expr, clause: &str, hidden: &mut Vec<Expr>) -> Result<usize> {
         if let Some(at) = self.selected_item(&key, clause)? {
-            let item = &self.level().items[at];
-            let hides_input = literal(&key).is_none() && !item.has_alias && self.has_column(self.depth(), &item.output.name);
-            let value = item.expr.clone();
-            self.reads_positions |= literal(&key).is_some();
-            key = value;
-            self.repair_if(hides_input, Repair::ImplicitName);
+            key = self.level().items[at].expr.clone();
             // Two calls of a volatile function look equal, but are different keys.
             if contains(&key, |part| self.is_volatile(part)) {
                 return Ok(at);

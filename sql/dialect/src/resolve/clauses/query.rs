@@ -112,7 +112,6 @@ impl Binder<'_> {
                 other.len()
             )));
         }
-        self.reads_positions = true;
         for at in 0..united.len() {
             check_row_types(
                 operands.iter().map(|(_, outputs)| &outputs[at]).filter(|output| output.is_record).map(|output| output.ty.clone()),

@@ -90,8 +90,6 @@ impl Binder<'_> {
     }
 
     fn wildcard(&mut self, mut columns: Vec<(Origin, Rc<Column>)>, options: WildcardAdditionalOptions) -> Result<Vec<Item>> {
-        self.lists_merged_columns |= columns.iter().any(|(_, column)| column.is_merged);
-        self.moves_columns |= self.lists_merged_columns && options != WildcardAdditionalOptions::default();
         let all = columns.clone();
         for path in excluded(&options) {
             let name = path.last().map(normalized).unwrap_or_default();

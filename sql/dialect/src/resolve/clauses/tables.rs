@@ -3,7 +3,6 @@
 use crate::parse::refusal;
 use crate::resolve::binder::Binder;
 use crate::resolve::nodes::{self, alias_of, ident, normalized, reference, table_alias, unique, wildcard};
-use crate::resolve::repair::Repair;
 use crate::resolve::scope::{Column, Namespace, Output, PRESENCE, Relation};
 use crate::resolve::value_type::Type;
 use crate::traversal::visit_table_factors;
@@ -74,7 +73,6 @@ impl Binder<'_> {
     /// Applies the alias to a relation, and then makes the alias state the planned names.
     pub(super) fn add_relation(&mut self, mut relation: Relation, alias: &mut Option<TableAlias>, mut columns: Vec<Output>) -> Result<()> {
         if let Some(alias) = alias {
-            self.reads_positions |= !alias.columns.is_empty() && self.lists_merged_columns;
             self.fix_wildcards(alias);
             rename_columns(alias, &mut columns)?;
             let name = normalized(&alias.name);
@@ -83,7 +81,6 @@ impl Binder<'_> {
         }
         columns.iter_mut().filter(|_| relation.name.is_some()).for_each(|column| column.result_name = None);
         self.check_name(&relation)?;
-        self.repair_if(self.has_exposed_namesake(&relation), Repair::LateralScope);
         relation.planned = self.relation_name(relation.name.as_deref().unwrap_or(ANONYMOUS));
         if relation.name.as_ref() != Some(&relation.planned) {
             alias.get_or_insert_with(|| table_alias("", &[])).name = ident(&relation.planned);
@@ -95,12 +92,6 @@ impl Binder<'_> {
         level.namespaces.push(Namespace { relations: vec![level.relations.len()], columns: relation.columns.clone() });
         level.relations.push(relation);
         Ok(())
-    }
-
-    /// Whether the planner could take a hidden relation for this one. That is harmless if both are the same stored table.
-    fn has_exposed_namesake(&self, new: &Relation) -> bool {
-        let mut exposed = self.levels.iter().filter(|level| level.exposes_hidden).flat_map(|level| &level.relations);
-        new.name.is_some() && exposed.any(|old| old.name == new.name && (old.dataset.is_none() || old.dataset != new.dataset))
     }
 
     /// Two relations of a level may share a name if they are tables of different datasets.

@@ -3,7 +3,6 @@
 use crate::functions::json_arguments;
 use crate::resolve::binder::Binder;
 use crate::resolve::nodes::{argument_list, arguments, contains, each_expr, name_of, positional, take, unnamed};
-use crate::resolve::repair::Repair;
 use crate::resolve::scope::{Aggregate, Clause};
 use crate::resolve::value_type::Type;
 use common::{Error, Reason, Result};
@@ -19,13 +18,13 @@ impl Binder<'_> {
         let Expr::Function(function) = expr else { return Ok(()) };
         let name = name_of(&function.name);
         if let FunctionArguments::Subquery(query) = &mut function.args {
-            self.passes_json |= self.value_subquery(query, 1)?[0].ty == Type::Json;
+            self.value_subquery(query, 1)?;
             return Ok(());
         }
         let (references, windows) = (self.references.len(), self.level().window_calls);
         let before: Vec<(usize, usize)> = self.levels.iter().map(|level| (level.aggregates.len(), level.correlated.len())).collect();
         self.arguments(&name, function)?;
-        self.call_clauses(&name, function)?;
+        self.call_clauses(function)?;
         if name == "nullif"
             && let Some(case) = self.json_nullif(function)?
         {
@@ -63,7 +62,6 @@ impl Binder<'_> {
 
     fn arguments(&mut self, name: &str, function: &mut Function) -> Result<()> {
         let (keywords, builds_json) = (self.keyword_arguments(name, function), !json_arguments(function).is_empty());
-        self.builds_json |= builds_json || name == "array_to_json";
         let FunctionArguments::List(list) = &mut function.args else { return Ok(()) };
         let counts_rows = name == "count" && list.duplicate_treatment != Some(DuplicateTreatment::Distinct);
         list.args.iter_mut().for_each(|arg| normalize(name, arg));
@@ -81,7 +79,6 @@ impl Binder<'_> {
             }
             let row = self.whole_row(value)?;
             let is_always_there = row.is_some_and(|found| !self.relation(found).is_padded && found.origin.level == self.depth());
-            self.repair_if(row.is_some() && !builds_json && !(counts_rows && is_always_there), Repair::WholeRow);
             match row {
                 Some(_) if counts_rows && is_always_there => *arg = FunctionArgExpr::Wildcard,
                 Some(found) if counts_rows => *value = self.presence(found),
@@ -92,14 +89,14 @@ impl Binder<'_> {
         Ok(())
     }
 
-    fn call_clauses(&mut self, name: &str, function: &mut Function) -> Result<()> {
+    fn call_clauses(&mut self, function: &mut Function) -> Result<()> {
         if let FunctionArguments::List(list) = &mut function.args {
             each_expr(&mut list.clauses, &mut |key| self.expr(key))?;
             self.flatten_sort_keys(list);
         }
         each_expr(&mut function.within_group, &mut |key| self.expr(key))?;
         function.filter.iter_mut().try_for_each(|condition| self.expr_of_type(condition, &Type::Bool))?;
-        function.over.iter_mut().try_for_each(|window| self.window(name, window))
+        function.over.iter_mut().try_for_each(|window| self.window(window))
     }
 
     /// The places of the arguments that are units of time, like `day` in `datediff(day, a, b)`. Lowering consumes them.

@@ -1,13 +1,11 @@
 //! The walk over an expression. Operands are bound first, and then converted to the types that their operator needs.
 
-use crate::functions::has_special_brackets;
 use crate::grammar::template::{check_repeatable, string_of};
 use crate::resolve::binder::Binder;
 use crate::resolve::nodes::{
     self, call, combine, derived, each_expr, each_operand, expand, normalized, row_fields, table_alias, take, unnested, unnested_mut,
     wildcard,
 };
-use crate::resolve::repair::Repair;
 use crate::resolve::scope::Output;
 use crate::resolve::types::Context;
 use crate::resolve::value_type::{BIGINT, Type};
@@ -29,11 +27,7 @@ impl Binder<'_> {
         compare_rows_in_subquery(expr);
         search_array_literal(expr);
         match expr {
-            Expr::Value(_) => {
-                let is_misread = self.finds_repairs && string_of(expr).is_some_and(has_special_brackets);
-                self.repair_if(is_misread, Repair::BracketExpression);
-            }
-            Expr::TypedString(_) => {}
+            Expr::Value(_) | Expr::TypedString(_) => {}
             Expr::Identifier(name) => *expr = self.reference(std::slice::from_ref(name))?,
             Expr::CompoundIdentifier(parts) => *expr = self.reference(parts)?,
             Expr::QualifiedWildcard(name, _) => *expr = self.record(self.expect_relation(name)?, "named_struct")?,
@@ -47,7 +41,6 @@ impl Binder<'_> {
                 let ty = self.value_subquery(query, 1)?.remove(0).ty;
                 if matches!(ty, Type::Json | Type::Uuid) {
                     *expr = call(if ty == Type::Json { "as_json" } else { "as_uuid" }, vec![take(expr)]);
-                    self.passes_json |= ty == Type::Json;
                     self.has_renamed = true;
                 }
             }

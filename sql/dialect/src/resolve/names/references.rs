@@ -3,7 +3,6 @@
 use crate::parse::refusal;
 use crate::resolve::binder::Binder;
 use crate::resolve::nodes::{field, normalized};
-use crate::resolve::repair::Repair;
 use crate::resolve::scope::{Clause, Column, Origin, Relation, named};
 use crate::resolve::value_type::Type;
 use common::{Error, Reason, Result};
@@ -144,9 +143,6 @@ impl Binder<'_> {
         let name = &path[0];
         let has_fields = |column: &Column| matches!(column.output.ty, Type::Other(_) | Type::Json | Type::Undetermined);
         if let Some((origin, column)) = self.find_column(name)?.filter(|(_, column)| path.len() == 1 || has_fields(column)) {
-            if (column.is_merged || column.output.planned != *name) && (0..origin.level).any(|level| self.has_column(level, name)) {
-                self.repairs.insert(if column.is_merged { Repair::MergedColumn } else { Repair::ImplicitName });
-            }
             self.qualify(written, origin, &column);
             return Ok(Some(self.read(origin, &column)));
         }

@@ -2,7 +2,6 @@
 
 use crate::resolve::binder::Binder;
 use crate::resolve::nodes::{arguments, canonical, is_call_of, literal, row_fields, unnested_mut};
-use crate::resolve::repair::Repair;
 use datafusion::sql::sqlparser::ast::{
     DuplicateTreatment, Expr, FunctionArgumentClause, FunctionArgumentList, OrderByExpr, OrderByOptions, Value,
 };
@@ -20,7 +19,6 @@ impl Binder<'_> {
             let mut flat: Vec<OrderByExpr> = Vec::new();
             while let Some(mut key) = pending.pop() {
                 if let Some(fields) = self.field_keys(&mut key) {
-                    self.repairs.insert(Repair::RowSortKey);
                     pending.extend(fields.into_iter().rev().filter(|field| literal(&field.expr).is_none()));
                 } else if flat.iter().all(|known| canonical(&known.expr) != canonical(&key.expr)) {
                     flat.push(key);

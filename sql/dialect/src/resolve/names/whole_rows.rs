@@ -6,7 +6,6 @@
 use super::references::Found;
 use crate::resolve::binder::Binder;
 use crate::resolve::nodes::{call, combine, expand, field, is_call_of, literal, normalized, reference, row_fields, string, unnested};
-use crate::resolve::repair::Repair;
 use crate::resolve::scope::PRESENCE;
 use crate::resolve::value_type::Type;
 use common::{Reason, Result};
@@ -25,7 +24,6 @@ impl Binder<'_> {
     }
 
     pub(super) fn fields(&mut self, found: Found) -> Vec<Expr> {
-        self.reads_positions = true;
         self.relation(found).columns.clone().iter().map(|column| self.read(found.origin, column)).collect()
     }
 
@@ -64,9 +62,6 @@ impl Binder<'_> {
             row = call("with_json_fields", std::iter::once(row).chain(documents).collect());
         }
         let is_padded = relation.is_padded;
-        let is_renamed =
-            !relation.stored_names.is_empty() || relation.columns.iter().any(|column| column.output.name != column.output.planned);
-        self.repair_if(is_renamed, Repair::WholeRow);
         let row = if is_padded { expand("case when $1 is not null then $2 end", &[&self.presence(found), &row])? } else { row };
         self.records.extend((constructor != "json_row").then(|| row.clone()));
         Ok(row)
@@ -108,7 +103,6 @@ impl Binder<'_> {
         let Some(found) = self.whole_row(left)?.or(self.whole_row(right)?) else {
             return Ok(None);
         };
-        self.repairs.insert(Repair::WholeRow);
         if has_null {
             return expand(&format!("($1 is null) {op} {}", if is_null_safe { "true" } else { "null" }), &[&self.presence(found)])
                 .map(Some);
@@ -126,7 +120,6 @@ impl Binder<'_> {
     /// A row is null if all its fields are, and not null if none is.
     fn null_test(&mut self, row: &Expr, test: fn(Box<Expr>) -> Expr) -> Result<Option<Expr>> {
         let Some(found) = self.whole_row(row)? else { return Ok(None) };
-        self.repairs.insert(Repair::WholeRow);
         Ok(Some(combine(self.fields(found).into_iter().map(|value| test(Box::new(value))).collect(), &BinaryOperator::And)))
     }
 

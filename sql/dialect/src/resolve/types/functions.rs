@@ -3,7 +3,6 @@
 use super::literals::{Context, fits};
 use crate::resolve::binder::Binder;
 use crate::resolve::nodes::{argument_list, arguments, call, contains, expand, literal, query_in, take};
-use crate::resolve::repair::Repair;
 use crate::resolve::value_type::{INTEGER, Type};
 use common::Result;
 use datafusion::sql::sqlparser::ast::{Expr, Function, FunctionArgumentClause, FunctionArguments, NullTreatment, Value};
@@ -55,16 +54,9 @@ fn signature(name: &str, count: usize) -> &'static [Parameter] {
     }
 }
 
-/// The functions that return one of their arguments, or a list of them.
-const PASSING_FUNCTIONS: [&str; 12] =
-    ["array_agg", "first_value", "greatest", "lag", "last_value", "lead", "least", "make_array", "max", "min", "nullif", "unnest"];
-
 impl Binder<'_> {
     /// Converts the bound arguments of a call.
     pub(in crate::resolve) fn convert_arguments(&mut self, name: &str, mut args: Vec<&mut Expr>) -> Result<()> {
-        if self.finds_repairs && PASSING_FUNCTIONS.contains(&name) {
-            self.passes_json |= args.iter().any(|arg| [Type::Json, Type::Json.list()].contains(&self.type_of(arg)));
-        }
         if ["concat", "concat_ws", "format"].contains(&name) {
             args.iter_mut().filter(|arg| self.is_record(arg)).for_each(|row| **row = call("text_out", vec![take(row)]));
         }
@@ -137,7 +129,6 @@ impl Binder<'_> {
     pub(in crate::resolve) fn json_nullif(&mut self, call: &mut Function) -> Result<Option<Expr>> {
         match arguments(call).as_slice() {
             [value, other] if self.is_json_literal(other) && self.type_of(value) == Type::Json => {
-                self.repairs.insert(Repair::QuotedLiteral);
                 expand("case when $1 = $2 then null else $1 end", &[value, other]).map(Some)
             }
             _ => Ok(None),
@@ -159,7 +150,6 @@ impl Binder<'_> {
             (Type::Decimal(_, scale), Type::Decimal(_, needed)) => scale < needed,
             _ => ty.is_coarser_than(&default_type),
         };
-        self.repair_if(is_cut, Repair::ShiftDefault);
         let overflows = matches!((&ty, literal(default)), (Type::Decimal(precision, scale), Some(Value::Number(digits, _)))
             if !fits(digits, *precision, *scale));
         if is_constant && !is_cut && !overflows && !matches!(ty, Type::Null | Type::Unknown | Type::Undetermined) {

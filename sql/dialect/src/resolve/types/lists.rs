@@ -2,7 +2,6 @@
 
 use crate::resolve::binder::Binder;
 use crate::resolve::nodes::{expand, literal, unnested};
-use crate::resolve::repair::Repair;
 use crate::resolve::value_type::Type;
 use common::Result;
 use datafusion::arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType};
@@ -23,11 +22,6 @@ impl Binder<'_> {
     }
 
     pub(super) fn convert_list_concatenation(&mut self, left: &mut Expr, right: &mut Expr) -> Result<()> {
-        if self.finds_repairs {
-            let is_null_list = |value: &Expr, other: &Expr| is_null(value) && matches!(self.type_of(other), Type::List(_));
-            let was_element = is_null_list(left, right) || is_null_list(right, left);
-            self.repair_if(was_element, Repair::NullList);
-        }
         // Typing the left side at each link of a long chain would take quadratic time.
         let is_chain = matches!(unnested(left), Expr::BinaryOp { op: BinaryOperator::StringConcat, .. });
         if is_chain || self.is_unknown(left) || self.is_unknown(right) {
@@ -93,9 +87,7 @@ fn common_decimal(types: &[&Type]) -> Option<(u8, i8)> {
 
 #[cfg(test)]
 mod tests {
-    use crate::SqlVersion;
-    use crate::resolve::repairs;
-    use crate::testing::{check, session};
+    use crate::testing::check;
 
     #[tokio::test]
     async fn nulls_and_numbers_take_the_type_of_a_list() {
@@ -106,20 +98,5 @@ mod tests {
             ("select array_position(array[1.5, 2.25], 1.5), 1.5 = any (array[1.5, 2.25])", "1|true"),
         ])
         .await;
-    }
-
-    #[tokio::test]
-    async fn misread_lists_rows_and_patterns_need_a_repair() {
-        let state = session(SqlVersion::V2);
-        for (wrong, right) in [
-            ("array[k] || null", "array[k] || k"),
-            ("array[k] < array[2]", "array[k] = array[2]"),
-            ("array_agg(k order by (k, -k))", "array_agg(k order by k)"),
-            ("'a' ~ '[[:<:]]a'", "'a' ~ '[[:alpha:]-]'"),
-        ] {
-            let query = |value: &str| format!("select {value} from (values (1)) t(k)");
-            assert_eq!(repairs(&state, &query(wrong)).await.unwrap().len(), 1, "{wrong}");
-            assert!(repairs(&state, &query(right)).await.unwrap().is_empty(), "{right}");
-        }
     }
 }

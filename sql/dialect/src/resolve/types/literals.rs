@@ -5,7 +5,6 @@
 
 use crate::resolve::binder::Binder;
 use crate::resolve::nodes::{expand, literal, name_of, unnested};
-use crate::resolve::repair::Repair;
 use crate::resolve::value_type::{BIGINT, Type, check_row_types};
 use common::Result;
 use datafusion::common::ScalarValue;
@@ -80,7 +79,6 @@ impl Binder<'_> {
             let name = match self.unknown(value) {
                 Some(text) if needs_cast(text, ty, context) => {
                     let is_integer = *ty == Type::IntegerSum && text.is_some_and(|text| text.trim().parse::<i64>().is_ok());
-                    self.repair_if(was_misread(text.unwrap_or_default(), ty, context), Repair::QuotedLiteral);
                     if is_jsonb { Some("jsonb".to_owned()) } else { if is_integer { &BIGINT } else { ty }.sql() }
                 }
                 // The planner takes the type of a union from its first operand, and the JSON and UUID marks from all.
@@ -88,7 +86,6 @@ impl Binder<'_> {
                 _ => None,
             };
             if let Some(name) = name {
-                self.passes_json |= context == Context::SetOperation && *ty == Type::Json;
                 **value = expand(&format!("cast($1 as {name})"), &[unnested(value)])?;
             }
         }
@@ -160,18 +157,5 @@ fn resembles(text: &str, ty: &Type) -> bool {
         Type::Date | Type::Time | Type::Timestamp | Type::Interval => word.contains(|c: char| c.is_ascii_digit()),
         Type::List(_) => word.starts_with('{') && word.ends_with('}'),
         _ => true,
-    }
-}
-
-/// Whether release 0.2.0 could give a wrong result, and not the right one or an error.
-fn was_misread(text: &str, ty: &Type, context: Context) -> bool {
-    match ty {
-        Type::Bytes => text.contains('\\'),
-        Type::Uuid => needs_cast(Some(text), ty, Context::Comparison),
-        Type::List(element) => **element == Type::Text && context == Context::Argument,
-        Type::Decimal(precision, scale) => {
-            context == Context::SetOperation || (context == Context::Alternative && !fits(text, *precision, *scale))
-        }
-        _ => (ty.numeric_rank().is_some() || *ty == Type::Bool) && matches!(context, Context::Branch | Context::SetOperation),
     }
 }

@@ -3,7 +3,6 @@
 use super::literals::Context;
 use crate::resolve::binder::Binder;
 use crate::resolve::nodes::{call, expand, literal, row_fields, take, unnested};
-use crate::resolve::repair::Repair;
 use crate::resolve::value_type::{BIGINT, INTEGER, Type};
 use common::Result;
 use datafusion::sql::sqlparser::ast::{BinaryOperator as Op, DataType, Expr, UnaryOperator, Value};
@@ -79,7 +78,6 @@ impl Binder<'_> {
         if !is_json {
             return self.compare(candidates);
         }
-        self.repairs.insert(Repair::QuotedLiteral);
         candidates.into_iter().for_each(|value| *value = call("jsonb_canonical", vec![take(value)]));
         Ok(())
     }

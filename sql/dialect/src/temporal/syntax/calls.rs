@@ -85,7 +85,7 @@ fn with_unit(name: &str, args: &[&Expr]) -> Result<Option<Expr>> {
         ("age", &[_]) => {
             return Err(Reason::FeatureNotSupported.error("age with one argument is not supported: write age(current_date, t)"));
         }
-        // The parentheses keep V1's rewrite, which runs next, from translating the pattern into a C format.
+        // The parentheses keep the macro expansion, which runs next, from translating the pattern into a C format.
         ("to_char" | "to_date" | "to_timestamp", &[value, pattern]) => expand(&format!("{name}($1, ($2))"), &[value, pattern]),
         ("date_diff", &[late, early, unit]) if is_bigquery_form(name, late, unit)? => {
             expand("boundaries_between($1, $2, $3)", &[&bigquery_unit(name, unit)?, early, late])

@@ -44,11 +44,6 @@ pub(crate) fn let_joins_spill(plan: Plan) -> Result<Plan> {
     Ok(replaced?.data)
 }
 
-/// Undoes [`let_joins_spill`].
-pub(super) fn original(node: &Plan) -> Option<Plan> {
-    (node.as_ref() as &dyn Any).downcast_ref::<GraceJoinExec>().map(|grace| grace.join.clone() as Plan)
-}
-
 /// Buckets lose the order of the probe side. Of the partitions that share a build side, one returns all rows.
 fn can_spill(join: &HashJoinExec) -> bool {
     let properties = join.properties();

@@ -35,7 +35,6 @@ use futures::channel::oneshot;
 use futures::stream::{self, Fuse, StreamExt, TryStreamExt};
 use large_group::Remainder;
 use parking_lot::Mutex;
-use std::any::Any;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -68,7 +67,7 @@ pub(super) fn replacement(node: &Plan) -> Option<Plan> {
 /// Undoes [`replacement`].
 pub(super) fn original(node: &Plan) -> Option<Plan> {
     // An ordinary downcast sees through this node.
-    (node.as_ref() as &dyn Any).downcast_ref::<SegmentedExec>().map(|segmented| segmented.operator.clone())
+    (node.as_ref() as &dyn std::any::Any).downcast_ref::<SegmentedExec>().map(|segmented| segmented.operator.clone())
 }
 
 /// Whether an expression takes no time worth mentioning. A kernel cannot be preempted within a segment.

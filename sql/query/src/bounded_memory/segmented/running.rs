@@ -126,7 +126,7 @@ fn running(aggregate: &AggregateFunctionExpr, arguments: &[ArrayRef], steps: &[S
     ScalarValue::iter_to_array(results)
 }
 
-/// `None` if a sum overflows, whose outcome depends on the SQL version.
+/// `None` if a sum overflows, which the original operator then reports.
 fn integer_sums(values: &Int64Array, steps: &[Step]) -> Option<Int64Array> {
     let (mut sums, mut sum) = (Int64Builder::with_capacity(values.len()), None::<i64>);
     for Step { rows, begins_partition } in steps {

@@ -1,6 +1,6 @@
 //! Function references: names a function by its position in a list that every process of this build has.
 //!
-//! A name would be ambiguous, because one plan can mix SQL versions through views. A function that is not listed is never replaced
+//! A name would be ambiguous, because rewrites add functions that have the name of another. A function that is not listed is never replaced
 //! by another of its name: it cannot be encoded.
 
 use crate::day_truncation::DAYS;
@@ -87,25 +87,22 @@ pub(super) fn decode_window(name: &str, bytes: &[u8]) -> Result<Arc<WindowUDF>> 
 mod tests {
     use super::*;
     use datafusion::logical_expr::{ColumnarValue, Volatility, create_udf};
-    use sql_dialect::SqlVersion;
 
     fn scalar_round_trip(function: &ScalarUDF) -> Arc<ScalarUDF> {
         decode_scalar(function.name(), &encode_scalar(function).unwrap()).unwrap()
     }
 
     #[test]
-    fn every_function_of_both_versions_round_trips() {
-        for version in [SqlVersion::V1, SqlVersion::V2] {
-            let session = crate::versioned_session_with(version, Vec::new()).unwrap().state();
-            for function in session.scalar_functions().values() {
-                assert_eq!(&scalar_round_trip(function), function);
-            }
-            for function in session.aggregate_functions().values() {
-                assert_eq!(&decode_aggregate(function.name(), &encode_aggregate(function).unwrap()).unwrap(), function);
-            }
-            for function in session.window_functions().values() {
-                assert_eq!(&decode_window(function.name(), &encode_window(function).unwrap()).unwrap(), function);
-            }
+    fn every_function_round_trips() {
+        let session = crate::session_with(Vec::new()).unwrap().state();
+        for function in session.scalar_functions().values() {
+            assert_eq!(&scalar_round_trip(function), function);
+        }
+        for function in session.aggregate_functions().values() {
+            assert_eq!(&decode_aggregate(function.name(), &encode_aggregate(function).unwrap()).unwrap(), function);
+        }
+        for function in session.window_functions().values() {
+            assert_eq!(&decode_window(function.name(), &encode_window(function).unwrap()).unwrap(), function);
         }
     }
 
