@@ -50,7 +50,7 @@ pub use cost::{Cost, RunStage};
 pub use delta_state::{DeltaState, InputLookup, MIN_DELTA_ROWS, STATE_PREFIX, TimeCursors, age_rules, expiry_tick, shown_key};
 pub use notices::{Alert, AlertKind, Notice};
 pub use pod::PodResources;
-pub use records::{Record, RecordNote, RecordValue, RecordWrite, SSTABLE_V5};
+pub use records::{Record, RecordNote, RecordValue, RecordWrite};
 pub use refresh_state::{ActiveRun, Backfill, ExpiredInput, FollowedInput, MissingColumns, RefreshState};
 pub use runs::{RunMethod, RunRecord};
 pub use stage_workers::{StageWorker, StageWorkerReport, StageWorkerStatus};

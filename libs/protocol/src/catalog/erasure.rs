@@ -22,8 +22,6 @@ pub const QUARANTINE: &str = "erasure/quarantine/";
 pub const UNCHECKED: &str = "erasure/unchecked/";
 /// The record that changes whenever an [`UNCHECKED`] table has been compared with the ledger.
 pub const CHECKED: &str = "erasure/checked";
-/// The record that turns on [`common::schema::FormerInputs`]. The leader writes it once all masters read log format 7.
-pub const LINEAGE_ENABLED: &str = "features/lineage";
 /// The prefix of unfinished erasures. There are at most two: one has started, and the other collects new requests.
 pub const OPEN: &str = "erasure/open/";
 /// The prefix of finished erasures.

@@ -9,9 +9,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The record that turns on SSTable version 5 and native histograms. Once it exists, the masters refuse tablet servers of release 0.2.0.
-pub const SSTABLE_V5: &str = "features/sstable-v5";
-
 /// The JSON text of a record.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]

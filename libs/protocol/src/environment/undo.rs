@@ -10,8 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The key prefix of undo records. The name of the environment follows.
 pub const RECORDS: &str = "undo/";
-/// The record that turns on undo records and grace periods. The leader writes it once all masters read log format 6.
-pub const ENABLED: &str = "features/undo";
 /// The record in which an apply names the seeds that it has loaded in place. The master moves them into the undo record.
 pub const LOADED_SEEDS: &str = "features/loaded-seeds";
 
