@@ -1,11 +1,10 @@
 //! Runs the migrations that the catalog needs: before a gateway serves, and again whenever tables or definitions change.
 
-use crate::migrations::{self, Context, Migration};
+use crate::migrations::{self, Migration};
 use cluster_client::Cluster;
 use common::backoff::exponential_delay;
 use futures::future::BoxFuture;
 use protocol::catalog::Catalog;
-use query::Sql;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,33 +15,32 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// Migrates the catalog, and returns the task that keeps it migrated.
-pub fn migrate(cluster: Arc<Cluster>, sql: Arc<Sql>) -> BoxFuture<'static, BoxFuture<'static, ()>> {
+pub fn migrate(cluster: Arc<Cluster>) -> BoxFuture<'static, BoxFuture<'static, ()>> {
     Box::pin(async move {
-        let context = Context { cluster, sql };
-        let migrated = tokio::time::timeout(START_TIMEOUT, run_until_done(&context)).await.ok();
-        Box::pin(follow(context, migrated)) as BoxFuture<'static, ()>
+        let migrated = tokio::time::timeout(START_TIMEOUT, run_until_done(&cluster)).await.ok();
+        Box::pin(follow(cluster, migrated)) as BoxFuture<'static, ()>
     })
 }
 
-async fn follow(context: Context, mut migrated: Option<Arc<Catalog>>) {
+async fn follow(cluster: Arc<Cluster>, mut migrated: Option<Arc<Catalog>>) {
     loop {
-        let catalog = context.cluster.catalog();
+        let catalog = cluster.catalog();
         if migrated.as_ref().is_none_or(|old| old.definitions_version != catalog.definitions_version || old.tables != catalog.tables) {
-            migrated = Some(run_until_done(&context).await);
+            migrated = Some(run_until_done(&cluster).await);
         }
-        context.cluster.catalog_after(catalog.version).await;
+        cluster.catalog_after(catalog.version).await;
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
 /// Returns the catalog from which the last pass began.
-async fn run_until_done(context: &Context) -> Arc<Catalog> {
+async fn run_until_done(cluster: &Cluster) -> Arc<Catalog> {
     let mut failures = 0;
     loop {
-        let (catalog, mut has_failed) = (context.cluster.catalog(), false);
+        let (catalog, mut has_failed) = (cluster.catalog(), false);
         // They concern different objects, so one that fails must not hold up the others.
         for migration in migrations::ALL {
-            has_failed |= !run(context, migration).await;
+            has_failed |= !run(cluster, migration).await;
         }
         if !has_failed {
             return catalog;
@@ -53,11 +51,11 @@ async fn run_until_done(context: &Context) -> Arc<Catalog> {
 }
 
 /// Whether the migration was not needed, or has succeeded.
-async fn run(context: &Context, Migration { name, is_needed, run }: &Migration) -> bool {
-    if !is_needed(&context.cluster.catalog()) {
+async fn run(cluster: &Cluster, Migration { name, is_needed, run }: &Migration) -> bool {
+    if !is_needed(&cluster.catalog()) {
         return true;
     }
-    let outcome = run(context).await;
+    let outcome = run(cluster).await;
     match &outcome {
         Ok(()) => tracing::info!(migration = name, "migrated the catalog"),
         Err(e) => tracing::warn!(migration = name, error = %e, "cannot migrate the catalog yet; will retry"),

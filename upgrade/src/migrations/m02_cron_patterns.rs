@@ -2,18 +2,19 @@
 //!
 //! Those releases used croner 4, which skipped what it could not read. Until the rewrite, such a schedule does not tick.
 
-use super::{Context, Migration};
+use super::Migration;
+use super::documents::{self, BATCH};
+use cluster_client::Cluster;
 use common::{Error, Result};
 use derived::Artifact;
 use derived::definition::sql_object;
 use derived::time::schedule::Schedule;
 use protocol::catalog::{Catalog, Definition};
-use protocol::rpc::master::{Command, PutDefinition};
 use serde::Deserialize;
 use serde_json::Value;
 
 pub(super) const MIGRATION: Migration =
-    Migration { name: "cron patterns", is_needed: |catalog| outdated(catalog).next().is_some(), run: |context| Box::pin(run(context)) };
+    Migration { name: "cron patterns", is_needed: |catalog| outdated(catalog).next().is_some(), run: |cluster| Box::pin(run(cluster)) };
 
 /// The 30th of February.
 const NEVER: &str = "0 0 30 2 *";
@@ -41,32 +42,29 @@ fn outdated(catalog: &Catalog) -> impl Iterator<Item = (&Definition, String)> {
     })
 }
 
-async fn run(Context { cluster, .. }: &Context) -> Result<()> {
-    let catalog = cluster.catalog();
-    let put = outdated(&catalog).map(|(definition, pattern)| with_pattern(definition, &pattern)).collect::<Result<_>>()?;
-    let base = Some(catalog.definitions_version);
-    cluster.submit(Command::ApplyDefinitions { sources: Vec::new(), put, remove: Vec::new(), base, seeds: String::new() }).await.map(drop)
+async fn run(cluster: &Cluster) -> Result<()> {
+    loop {
+        let catalog = cluster.catalog();
+        let batch = outdated(&catalog)
+            .take(BATCH)
+            .map(|(definition, pattern)| documents::put(&catalog, definition, with_pattern(definition, &pattern)?));
+        let put: Vec<_> = batch.collect::<Result<_>>()?;
+        if put.is_empty() {
+            return Ok(());
+        }
+        documents::replace(cluster, &catalog, put).await?;
+    }
 }
 
 /// Edits the document as JSON, so that it keeps its format.
-fn with_pattern(definition: &Definition, pattern: &str) -> Result<PutDefinition> {
+fn with_pattern(definition: &Definition, pattern: &str) -> Result<String> {
     let artifact = Artifact::from_document(&definition.document)?;
     let mut keys = sql_object::from_yaml(&artifact.yaml).map_err(|problem| problem.to_error())?;
     keys.insert("schedule".into(), pattern.into());
     let mut document: Value = serde_json::from_str(&definition.document).map_err(|e| Error::corrupt(e.to_string()))?;
     document["yaml"] = sql_object::to_yaml(&keys).into();
     document["timing"]["schedule"]["text"] = pattern.into();
-    Ok(PutDefinition {
-        environment: definition.environment().to_owned(),
-        spec: artifact.spec,
-        document: document.to_string(),
-        fingerprint: definition.fingerprint.clone(),
-        inputs: artifact.inputs.into_iter().map(|input| input.name).collect(),
-        renamed_from: None,
-        cloned: false,
-        widens: false,
-        anew: false,
-    })
+    Ok(document.to_string())
 }
 
 /// The pattern as croner 4 read it.

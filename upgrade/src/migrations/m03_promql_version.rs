@@ -2,14 +2,15 @@
 //!
 //! Queries give the results of Prometheus 3 either way, but the masters refuse a change of a table whose spec has another version.
 
-use super::{Context, Migration};
+use super::Migration;
+use cluster_client::Cluster;
 use common::Result;
 use common::schema::PROMQL_VERSION;
 use protocol::catalog::Catalog;
 use protocol::rpc::master::{Command, TableAdminCommand, TableAlteration};
 
 pub(super) const MIGRATION: Migration =
-    Migration { name: "PromQL version", is_needed: |catalog| alterations(catalog).next().is_some(), run: |context| Box::pin(run(context)) };
+    Migration { name: "PromQL version", is_needed: |catalog| alterations(catalog).next().is_some(), run: |cluster| Box::pin(run(cluster)) };
 
 fn alterations(catalog: &Catalog) -> impl Iterator<Item = TableAlteration> {
     catalog.tables.iter().filter_map(|table| {
@@ -20,7 +21,7 @@ fn alterations(catalog: &Catalog) -> impl Iterator<Item = TableAlteration> {
     })
 }
 
-async fn run(Context { cluster, .. }: &Context) -> Result<()> {
+async fn run(cluster: &Cluster) -> Result<()> {
     let alterations: Vec<_> = alterations(&cluster.catalog()).collect();
     let mut outcome = Ok(());
     for alteration in alterations {

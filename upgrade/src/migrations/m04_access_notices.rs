@@ -1,8 +1,9 @@
 //! Stores the notices about an access policy of release 0.3.0 or earlier: the roles whose access has become narrower, and the tables
 //! that may be unrecorded SQL copies. Plans show them until the policy changes.
 
-use super::{Context, Migration};
+use super::Migration;
 use access_policy::{NOTICES_RECORD, Object, POLICY_RECORD, Privileges, Right, Safeguards, StoredPolicy, implies};
+use cluster_client::Cluster;
 use common::ids::TableId;
 use common::schema::{Table, TableKind};
 use common::{Error, Result};
@@ -13,7 +14,7 @@ use query::authorization::{Survey, stored_policy};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(super) const MIGRATION: Migration = Migration { name: "access notices", is_needed, run: |context| Box::pin(run(context)) };
+pub(super) const MIGRATION: Migration = Migration { name: "access notices", is_needed, run: |cluster| Box::pin(run(cluster)) };
 
 /// The record with which a cluster has begun to record lineage.
 const LINEAGE_RECORD: &str = "features/lineage";
@@ -26,7 +27,7 @@ fn is_needed(catalog: &Catalog) -> bool {
         && version(POLICY_RECORD).zip(version(LINEAGE_RECORD)).is_some_and(|(policy, lineage)| policy <= lineage)
 }
 
-async fn run(Context { cluster, .. }: &Context) -> Result<()> {
+async fn run(cluster: &Cluster) -> Result<()> {
     let catalog = cluster.catalog();
     let notices = tokio::task::spawn_blocking(move || notices(&catalog)).await;
     let notices = notices.map_err(|e| Error::internal(format!("the access policy cannot be surveyed: {e}")))??;

@@ -7,6 +7,7 @@
 //! 2. The previous release can read what it writes.
 //! 3. Code outside this crate refuses the state that it has yet to migrate.
 
+mod documents;
 mod m01_cluster_version;
 mod m02_cron_patterns;
 mod m03_promql_version;
@@ -17,16 +18,6 @@ use cluster_client::Cluster;
 use common::Result;
 use futures::future::BoxFuture;
 use protocol::catalog::Catalog;
-use query::Sql;
-use std::sync::Arc;
-
-/// What a migration works with.
-pub(crate) struct Context {
-    pub(crate) cluster: Arc<Cluster>,
-    /// The gateway's own SQL workers.
-    #[expect(dead_code, reason = "no migration compiles SQL")]
-    pub(crate) sql: Arc<Sql>,
-}
 
 /// One step towards the present form of the catalog.
 pub(crate) struct Migration {
@@ -35,7 +26,7 @@ pub(crate) struct Migration {
     /// Called after each change of a table or a definition, so it must be cheap.
     pub(crate) is_needed: fn(&Catalog) -> bool,
     /// After an error, it is called again with a backoff. After a success, it is not called until a table or a definition changes.
-    pub(crate) run: for<'a> fn(&'a Context) -> BoxFuture<'a, Result<()>>,
+    pub(crate) run: for<'a> fn(&'a Cluster) -> BoxFuture<'a, Result<()>>,
 }
 
 /// In the order in which they run.

@@ -2,7 +2,7 @@
 
 use crate::telemetry::ask;
 use cluster_client::Cluster;
-use common::{Error, ErrorKind, Result};
+use common::{Error, Result};
 use protocol::links::Fault;
 use protocol::rpc::master::telemetry::{
     FinishedQuery, GatewayView, HeatMap, HeatQuery, HistoryPoint, HotKeyQuery, HotKeyView, TableQuery, TableSummary, TelemetryReply,
