@@ -169,12 +169,6 @@ counters! {
 }
 
 impl MetricsSnapshot {
-    /// How often each flushed byte was written to SSTables so far; 0 before the first flush. The log is counted apart.
-    #[must_use]
-    pub fn write_amplification(&self) -> f64 {
-        if self.flush_bytes_written == 0 { 0.0 } else { self.sstable_bytes_written as f64 / self.flush_bytes_written as f64 }
-    }
-
     /// Bytes of live SSTables for each byte that full compactions would keep, about: 1 at best, and where nothing is stored.
     #[must_use]
     pub fn space_amplification(&self) -> f64 {

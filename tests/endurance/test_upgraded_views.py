@@ -8,6 +8,8 @@ from harness.rest import RestError, wait_for
 from support import servers
 
 PREVIOUS = os.environ.get("STELE_TEST_PREVIOUS_BINARY")
+RELEASE_0_3 = os.environ.get("STELE_TEST_0_3_BINARY")
+needs_release_0_3 = pytest.mark.skipif(not RELEASE_0_3, reason="STELE_TEST_0_3_BINARY is not set")
 ORDERS = "insert into orders select n, n % 700, n * 1.25, now() - n * interval '1 minute', 'n' || n from generate_series({}, {}) n"
 # Smaller tables are rebuilt in every run.
 ROWS = 25_000
@@ -61,10 +63,11 @@ def apply(server, source, definition, **options):
     settled(server)
 
 
+@needs_release_0_3
 @pytest.mark.parametrize("consent", ["unfreeze", "drop-frozen", "expired"])
 def test_results_of_expired_rows_are_lost_only_with_consent(binary, tmp_path, consent):
     source, edited, total = EVENTS + RETENTION, SPEND.replace("group by", "where cents > 0 group by"), "select cents from app.spend"
-    with processes.up(PREVIOUS, tmp_path) as old:
+    with processes.up(RELEASE_0_3, tmp_path) as old:
         apply(old, EVENTS, SPEND)
         execute(old, "insert into raw.events values ('ann', now() - interval '20 days', 1000), ('ann', now(), 5)")
         settled(old)
@@ -113,8 +116,9 @@ def report(server, roles):
     return [warning for warning in plan.get("warnings", []) if warning.startswith("upgrade: ")]
 
 
+@needs_release_0_3
 def test_plans_report_narrowed_roles_and_unknown_origins_until_the_policy_changes(binary, tmp_path):
-    with servers.up(PREVIOUS, tmp_path, auth=True) as old:
+    with servers.up(RELEASE_0_3, tmp_path, auth=True) as old:
         for statement in STATEMENTS:
             old.rest.post("/v1/sql", {"query": statement, "write": True})
         old.apply({"access/roles.yaml": ROLES})

@@ -55,7 +55,7 @@ pub(super) async fn record(app: &App, author: Option<Arc<Principal>>, table: Tab
             Ok(_) => return Ok(if is_temporary(&name) { Vec::new() } else { warnings }),
             Err(e) if e.has_reason(Reason::SerializationFailure) => app.cluster.refresh_catalog().await,
             Err(e) if is_protected => return Err(e.context(format!("cannot protect the values that are copied into '{name}'"))),
-            // Other copies go on during an upgrade, and without masters.
+            // Other copies go on without masters.
             Err(e) => return Ok(vec![format!("later tags and row policies of the copied tables will not reach {name}: {}", e.message)]),
         }
     }

@@ -23,5 +23,5 @@ pub mod values;
 pub use execute::{Context, Executor, Outcome, TEXT_PARAMETER};
 pub use host::{Batches, Host, Inputs, Query, Writes};
 pub use progress::Progress;
-pub use rows::{Target, unchanged};
+pub use rows::Target;
 pub use transaction::{Atomicity, Savepoint, Transaction, unreadable};

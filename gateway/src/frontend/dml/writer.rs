@@ -4,15 +4,13 @@ use crate::admission::write_each;
 use crate::app::App;
 use bytes::Bytes;
 use cluster_client::{Coordinator, TableWrites, Written};
-use common::conditional::CheckAndMutate;
 use common::ids::TableId;
 use common::key::KeyRange;
 use common::row::RowMutation;
 use common::schema::Table;
 use common::transaction::{Condition, RowWrite};
 use common::{Error, Result};
-use protocol::rpc::tablet::Conditional;
-use sql_dml::{Progress, Writes, unchanged};
+use sql_dml::{Progress, Writes};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -47,46 +45,26 @@ pub(super) async fn write(app: &App, writes: Writes<'_>, progress: &mut Progress
         *coordinator = None;
     }
     for writes in by_row {
-        let table = writes.table.id;
-        if let Some(key) = Box::pin(write_by_row(app, writes, progress)).await? {
-            return Ok(Some((table, key)));
-        }
+        Box::pin(write_by_row(app, writes, progress)).await?;
     }
     Ok(None)
 }
 
-/// Stops at a row whose condition has failed, and returns its key.
-async fn write_by_row(
-    app: &App,
-    TableWrites { table, truncates, mut rows }: TableWrites,
-    progress: &mut Progress,
-) -> Result<Option<Bytes>> {
+async fn write_by_row(app: &App, TableWrites { table, truncates, mut rows }: TableWrites, progress: &mut Progress) -> Result<()> {
+    rows.retain(|write| !write.row.mutations.is_empty());
+    if rows.iter().any(|write| !matches!(write.condition, Condition::Always)) {
+        return Err(Error::internal(format!("table '{}' takes no conditional write", table.name)));
+    }
     if truncates {
         progress.open_definitions += 1;
         app.cluster.delete(&table, vec![KeyRange::ALL]).await?;
     }
-    rows.retain(|write| !write.row.mutations.is_empty());
     let mut rows = rows.into_iter();
     while let Some(batch) = next_batch(&mut rows) {
-        let (mut blind, mut conditional) = (Vec::new(), Vec::new());
-        for RowWrite { row, condition } in batch {
-            let predicate = match &condition {
-                Condition::Always => {
-                    blind.push(row);
-                    continue;
-                }
-                Condition::Absent => unchanged(&table, None),
-                Condition::Unchanged(old) => unchanged(&table, Some(old)),
-            };
-            conditional.push(Conditional::Check(CheckAndMutate { key: row.key, predicate, then: row.mutations, otherwise: Vec::new() }));
-        }
-        if let Some(key) = write_conditionally(app, &table, conditional, progress).await? {
-            return Ok(Some(key));
-        }
-        write_batch(app, &table, blind, progress).await?;
+        write_batch(app, &table, batch.into_iter().map(|write| write.row).collect(), progress).await?;
     }
     progress.open_definitions -= usize::from(truncates);
-    Ok(None)
+    Ok(())
 }
 
 /// Waits before the next attempt, or returns the error.
@@ -118,23 +96,6 @@ async fn write_batch(app: &App, table: &Table, mut rows: Vec<RowMutation>, progr
         let Some(error) = progress.settle(keep_failed(&mut rows, results)) else { return Ok(()) };
         pause(error, deadline).await?;
     }
-}
-
-/// Returns a key whose condition has failed.
-async fn write_conditionally(app: &App, table: &Table, mut rows: Vec<Conditional>, progress: &mut Progress) -> Result<Option<Bytes>> {
-    let (deadline, mut conflict) = (Instant::now() + RETRY_TIME, None);
-    while !rows.is_empty() {
-        progress.begin(rows.len());
-        let results = app.cluster.write_each_conditionally(table, &rows).await;
-        for (row, _) in rows.iter().zip(&results).filter(|(_, result)| result.as_ref().is_ok_and(|response| !response.matched)) {
-            conflict = Some(row.key().clone());
-            progress.rows -= 1;
-        }
-        if let Some(error) = progress.settle(keep_failed(&mut rows, results)) {
-            pause(error, deadline).await?;
-        }
-    }
-    Ok(conflict)
 }
 
 fn next_batch(rows: &mut impl Iterator<Item = RowWrite>) -> Option<Vec<RowWrite>> {

@@ -268,9 +268,7 @@ impl Cluster {
                 _ if Instant::now() < deadline => catalog = self.catalog_within(catalog, deadline).await,
                 true => return Err(Error::invalid(format!("cut {min_cut} does not exist: pass one that this cluster has returned"))),
                 false => {
-                    return Err(Error::unavailable(
-                        "the tables have no cut: upgrade all masters, and start a gateway that runs derived tables",
-                    ));
+                    return Err(Error::unavailable("the tables have no cut: start a gateway that runs derived tables"));
                 }
             }
         }

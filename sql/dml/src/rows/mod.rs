@@ -7,7 +7,6 @@ mod image;
 mod target;
 
 pub(crate) use batch::{batch_of, keys_of, overlay_of};
-pub use image::unchanged;
 pub(crate) use image::whole;
 pub(crate) use image::{applied, position};
 pub use target::Target;

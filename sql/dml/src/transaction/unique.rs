@@ -9,7 +9,7 @@ use crate::host::{Host, Query};
 use crate::limits::CHUNK_ROWS;
 use crate::rows::{keys_of, overlay_of};
 use bytes::Bytes;
-use cluster_client::{Coordinator, TableWrites, Written};
+use cluster_client::{Coordinator, TableWrites};
 use common::key::KeyRange;
 use common::row::{Columns, Mutation, ReadSpec, RowMutation};
 use common::schema::{StoredQualifier, Table, TableConstraint};
@@ -172,9 +172,7 @@ impl Transaction {
             let mutations = vec![Mutation::DeleteColumn { family: table.marker_family(), qualifier, timestamps: TimeRange::ALL }];
             let rows = vec![RowWrite { row: RowMutation { key: agreed_key(&table)?, mutations }, condition: Condition::Always }];
             let coordinator = self.sent.coordinator.get_or_insert_with(|| Coordinator::new(host.cluster().clone()));
-            if !matches!(coordinator.stage(vec![TableWrites { table: table.clone(), truncates: false, rows }]).await?, Written::Done) {
-                return Err(Error::unavailable("a unique constraint needs two-phase commits: start or upgrade all masters and servers"));
-            }
+            coordinator.stage(vec![TableWrites { table: table.clone(), truncates: false, rows }]).await?;
             for constraint in &table.spec.table_constraints {
                 let values = self.unique.of(&table, constraint).map(|own| own.keys().collect()).unwrap_or_default();
                 self.check_unique(host, &table, constraint, &values).await?;

@@ -7,10 +7,6 @@ use crate::due::group::DueRange;
 use crate::due::{ADDED_COLUMN, Decision, PlannedRun, TableState, Wait};
 use common::time::Micros;
 use common::version::RangeSet;
-use std::time::Duration;
-
-/// See [`TableDecider::has_just_lost_times`].
-const UPGRADE_PAUSE: Duration = Duration::from_secs(10);
 
 impl TableDecider<'_> {
     pub(super) fn whole(&self) -> (Decision, TableState) {
@@ -24,7 +20,7 @@ impl TableDecider<'_> {
         let coming = reached.iter().any(|(_, w)| !w.is_empty());
         let (clock, now, mut rests) = (TableClock::of(self.artifact, self.facts.catalog).at(self.inputs.cut), self.facts.now, false);
         let (run_time, has_ticked) = (clock.run_time(now), clock.has_ticked(now));
-        let is_due = never || !dirty.is_empty() || has_ticked || (clock.has_expired(now) && !self.has_just_lost_times());
+        let is_due = never || !dirty.is_empty() || has_ticked || clock.has_expired(now);
         if is_due {
             let mut mark = DueRange {
                 start: Micros::MIN,
@@ -87,12 +83,5 @@ impl TableDecider<'_> {
             () if dirty.is_empty() => "expiry",
             () => "new data",
         }
-    }
-
-    /// During a rolling upgrade, the master drops the times that a run reports. The table would then run without a pause.
-    fn has_just_lost_times(&self) -> bool {
-        let applied_at = self.facts.catalog.definition(&self.artifact.name).map(|definition| definition.applied_at);
-        let last = self.facts.last_run.get(&self.published.table).filter(|last| Some(last.other) > applied_at);
-        self.published.times().is_none() && last.is_some_and(|last| last.other.after(UPGRADE_PAUSE) > self.facts.now)
     }
 }
