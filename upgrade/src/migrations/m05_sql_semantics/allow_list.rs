@@ -250,6 +250,11 @@ impl Checker {
             Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr: inner, data_type: DataType::Date, .. } => {
                 self.expect(inner, Kind::Time).map(|()| Kind::Time).or_else(|_| refuse(expr))
             }
+            // The validity columns that the compiler adds to an `scd2` query.
+            Expr::Cast { kind: CastKind::Cast, expr: inner, data_type: DataType::Timestamp(None, ast::TimezoneInfo::None), .. } => {
+                let is_placeholder = ["NULL", "'1970-01-01 00:00:00'"].contains(&inner.to_string().as_str());
+                if is_placeholder || (is_column(inner) && self.kind(inner)? == Kind::Time) { Ok(Kind::Time) } else { refuse(expr) }
+            }
             Expr::Function(call) => self.call(expr, call),
             _ => refuse(expr),
         }

@@ -99,6 +99,7 @@ fn only_sql_whose_meaning_never_changed_is_allowed() {
         "select *, doc->>'a' as a, score as s from $e where kind in ('a', 'b') and not (cents between -1 and 5) and doc is null",
         "select at::date as day, coalesce(sum(cents), 0) as c, count(distinct kind) as k from $e where at >= '2026-01-01' group by day",
         "select a.kind, count(*) filter (where b.cents > 0) as n from $e a left join $e b on a.kind = b.kind group by 1",
+        "select q.*, cast('1970-01-01 00:00:00' as timestamp) as a, cast(null as timestamp) as b from (select kind from $e) q",
         "with v as (select cents * 2 as c from $e where at < $window_end) select case when c > 1 then 'a' else 'b' end as size from v",
     ] {
         assert_eq!(check(sql, false), Ok(()), "{sql}");
