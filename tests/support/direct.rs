@@ -47,7 +47,7 @@ async fn connect(address: &str) -> Channel {
     };
     if settings.cluster_ca_file.is_none() {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
-        return endpoint.connect().await.unwrap();
+        return endpoint.user_agent(format!("stele-rpc/{}", protocol::rpc::version::RPC_VERSION)).unwrap().connect().await.unwrap();
     }
     INSTALL.call_once(|| tls::install(&settings, tls::Authentication::On).unwrap());
     protocol::rpc::channel::connect(&protocol::rpc::net::Tcp::shared(), address).await.unwrap()

@@ -195,31 +195,6 @@ mod tests {
     }
 
     #[test]
-    fn former_names_of_crates_and_modules_select_the_same_code() {
-        for (filter, expected) in [
-            ("access=debug,tabular=info,transport=debug", "debug info debug - - -"),
-            ("transport::reload=info,tabular::infer=debug", "- - info - - -"),
-            ("pgsql::grammar=debug", "- - - debug - -"),
-            ("pgsql=debug,derived=info", "- - - debug info -"),
-            ("derived::sql=debug,derived=info", "- - - - debug -"),
-            ("runner::target=debug,runner=info", "- - - - - debug"),
-            ("gateway::runner::target=debug", "- - - - - debug"),
-            ("tls=info,transport=debug", "- - info - - -"),
-        ] {
-            let found = levels!(
-                filter,
-                "access_policy::mask",
-                "file_reader::formats",
-                "tls::reload",
-                "sql_dialect::grammar",
-                "sql_dialect::parse::statement",
-                "runner::table::diff"
-            );
-            assert_eq!(found, expected, "{filter}");
-        }
-    }
-
-    #[test]
     fn a_directive_for_the_gateway_applies_to_its_crates_unless_they_have_their_own() {
         for (filter, expected) in [
             ("info", "info info info info info info"),

@@ -32,7 +32,7 @@ async fn start(folder: &Path, data: &str, masters: &[SocketAddr]) -> Master {
 }
 
 async fn client(address: SocketAddr) -> Result<MasterClient<Channel>> {
-    MasterClient::connect(format!("http://{address}")).await.map_err(|e| Error::unavailable(e.to_string()))
+    protocol::rpc::channel::connect(&protocol::rpc::net::Tcp::shared(), &address.to_string()).await.map(MasterClient::new)
 }
 
 async fn submit(address: SocketAddr, command: Command) -> Result<Reply> {

@@ -116,7 +116,7 @@ mod tests {
     fn a_policy_from_before_lineage_gets_its_notices_once() {
         let mut catalog = Catalog::default();
         for (id, name, tags) in [(1, "a.orders", json!(["personal"])), (2, "a.mails", json!([]))] {
-            let spec = json!({"name": name, "key": ["id int64"], "columns": ["email string"], "notes": {"email": {"tags": tags}}});
+            let spec = json!({"name": name, "key": [{"id": "int64"}], "columns": {"email": "string"}, "notes": {"email": {"tags": tags}}});
             let mut table = Table::create(TableId(id), TableKind::Raw, serde_json::from_value(spec).unwrap()).unwrap();
             table.former_inputs.is_incomplete = true;
             catalog.tables.insert(table.into());

@@ -8,6 +8,7 @@ use protocol::rpc::Json;
 use protocol::rpc::master::telemetry::{TelemetryReply, TelemetryRequest};
 use protocol::rpc::master::{Command, MasterNode, Reply};
 use protocol::rpc::master_service::master_client::MasterClient;
+use protocol::rpc::{channel, net::Tcp};
 use std::path::Path;
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ async fn start(folder: &Path, data: &str, masters: Vec<String>) -> Master {
 
 /// `None` if the master rejects the command.
 async fn submit(master: &Master, command: &Command) -> Option<Reply> {
-    let mut client = MasterClient::connect(format!("http://{}", master.local_addr())).await.unwrap();
+    let mut client = MasterClient::new(channel::connect(&Tcp::shared(), &master.local_addr().to_string()).await.unwrap());
     Some(client.submit(Json::of(command).unwrap()).await.ok()?.into_inner().parse().unwrap())
 }
 

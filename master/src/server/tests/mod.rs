@@ -11,6 +11,7 @@ use protocol::config::{LogKind, MasterConfig};
 use protocol::rpc::Json;
 use protocol::rpc::master::{Assignments, Command, Reply, Report, TabletReport, TabletState, WatchRequest};
 use protocol::rpc::master_service::master_client::MasterClient;
+use protocol::rpc::{channel, net::Tcp};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,7 +29,7 @@ fn config(folder: &Path, data: &str, store: &str) -> MasterConfig {
 
 async fn start(folder: &Path) -> (Master, Client) {
     let master = Master::start(config(folder, "master", "store"), SystemClock::shared()).await.unwrap();
-    let client = MasterClient::connect(format!("http://{}", master.local_addr())).await.unwrap();
+    let client = MasterClient::new(channel::connect(&Tcp::shared(), &master.local_addr().to_string()).await.unwrap());
     (master, client)
 }
 

@@ -171,8 +171,9 @@ impl Tablets for Fake {
     async fn write_tablets(&self, request: Request<WriteTabletsRequest>) -> Answer<WriteTabletsResponse> {
         self.state.lock().combined_writes += 1;
         let mut outcomes = Vec::new();
-        for write in request.into_inner().writes {
-            outcomes.push(match self.write(Request::new(write)).await {
+        for written in futures::future::join_all(request.into_inner().writes.into_iter().map(|write| self.write(Request::new(write)))).await
+        {
+            outcomes.push(match written {
                 // A broken connection ends the whole call.
                 Err(status) if status.details().is_empty() => return Err(status),
                 written => written.map(Response::into_inner).map_err(Error::from).into(),

@@ -41,7 +41,7 @@ pub enum TableAdminCommand {
         /// The resource name of the new table.
         resource: String,
     },
-    ///
+    /// Brings a dropped table back, purges it, or replaces a table by its copy.
     Undo(UndoCommand),
     /// Replaces indexes by new ones, which are then built. Those that are gone or being replaced are skipped.
     RebuildIndexes {
@@ -50,7 +50,7 @@ pub enum TableAdminCommand {
         /// Whether each serves until its successor is built. Otherwise it is dropped at once.
         keep_serving: bool,
     },
-    ///
+    /// Applies the changes of a DDL statement.
     Ddl(Box<DdlChange>),
     /// Replaces the lineage of a raw table.
     SetLineage {
