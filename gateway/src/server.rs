@@ -39,7 +39,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 const RUNNER_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Migrates the catalog before the gateway uses it, and returns the task that keeps it migrated.
-pub type Migrate = fn(Arc<Cluster>) -> BoxFuture<'static, BoxFuture<'static, ()>>;
+pub type Migrate = fn(Arc<Cluster>) -> BoxFuture<'static, AbortOnDropHandle<()>>;
 
 /// A running gateway.
 pub struct Gateway {
@@ -102,7 +102,7 @@ impl Gateway {
         if gate.is_enforced() && !config.auth.is_enabled() && !tls::requires_cluster_certificate() {
             return Err(Error::invalid("this cluster has authentication on: pass `--auth true`, or `--auth false` to serve without it"));
         }
-        let migrations = AbortOnDropHandle::new(tokio::spawn(migrate(cluster.clone()).await));
+        let migrations = migrate(cluster.clone()).await;
         let runner = config.runs.then(|| match config.workers {
             0 => Runner::start_gateway(None, config.pod_runners, cluster.clone(), sql.clone(), name.clone()),
             count => {

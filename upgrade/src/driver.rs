@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use protocol::catalog::Catalog;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio_util::task::AbortOnDropHandle;
 
 /// How long a gateway's start waits for the migrations. They then go on beside it, and the objects that they have not reached refuse use.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
@@ -14,12 +15,14 @@ const START_TIMEOUT: Duration = Duration::from_secs(20);
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 
-/// Migrates the catalog, and returns the task that keeps it migrated.
-pub fn migrate(cluster: Arc<Cluster>) -> BoxFuture<'static, BoxFuture<'static, ()>> {
-    Box::pin(async move {
-        let migrated = tokio::time::timeout(START_TIMEOUT, run_until_done(&cluster)).await.ok();
-        Box::pin(follow(cluster, migrated)) as BoxFuture<'static, ()>
-    })
+/// Migrates the catalog, and starts the task that keeps it migrated.
+pub fn migrate(cluster: Arc<Cluster>) -> BoxFuture<'static, AbortOnDropHandle<()>> {
+    Box::pin(start(cluster))
+}
+
+async fn start(cluster: Arc<Cluster>) -> AbortOnDropHandle<()> {
+    let migrated = tokio::time::timeout(START_TIMEOUT, run_until_done(&cluster)).await.ok();
+    AbortOnDropHandle::new(tokio::spawn(follow(cluster, migrated)))
 }
 
 async fn follow(cluster: Arc<Cluster>, mut migrated: Option<Arc<Catalog>>) {

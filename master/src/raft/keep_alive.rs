@@ -51,8 +51,11 @@ pub(super) async fn run(mut metrics: watch::Receiver<Metrics>, connections: Conn
     }
 }
 
+/// The ids and addresses of members.
+type Members = Vec<(u64, String)>;
+
 /// The vote of this node and the addresses of the other members, if it leads.
-fn leadership(metrics: &Metrics) -> Option<(Vote<u64>, Vec<(u64, String)>)> {
+fn leadership(metrics: &Metrics) -> Option<(Vote<u64>, Members)> {
     let leads = metrics.state == ServerState::Leader && metrics.vote.is_committed() && metrics.vote.leader_id().node_id == metrics.id;
     let others = metrics.membership_config.nodes().filter(|(id, _)| **id != metrics.id);
     leads.then(|| (metrics.vote, others.map(|(id, node)| (*id, node.addr.clone())).collect()))
