@@ -62,7 +62,8 @@ fn a_definition_with_the_same_result_goes_on_and_plans_no_change() {
 fn a_definition_whose_result_can_differ_waits_for_an_apply() {
     let rounded = "sql: select user_id, score::bigint as n from raw.events";
     let overlapping = "strategy: {scd2: {key: [user_id], updated_at: at}}\nsql: select user_id, at from raw.events";
-    let cases: [(&str, fn(&mut Artifact), &str); 5] = [
+    type Edit = fn(&mut Artifact);
+    let cases: [(&str, Edit, &str); 5] = [
         (rounded, |_| {}, "it has `score::BIGINT`"),
         (overlapping, |_| {}, "can overlap"),
         (COUNTS, |old| old.columns[1].ty = ValueType::Float64, "column 'n' changes from float64 to int64"),
