@@ -123,7 +123,7 @@ fn a_worker_accepts_only_callers_with_its_token_and_build() {
     // This test is another executable than the worker.
     assert!(client.stage_workers().is_empty());
     runtime.block_on(async {
-        let stranger = Channel::from_shared(format!("http://{}", worker.address)).unwrap().connect().await.unwrap();
+        let stranger = protocol::rpc::channel::connect(&protocol::rpc::net::Tcp::shared(), &worker.address).await.unwrap();
         assert_eq!(call(stranger).await, Code::Unauthenticated);
         assert_eq!(call(client.stage_channel(&worker.address).await.unwrap()).await, Code::Unavailable);
     });
