@@ -85,7 +85,7 @@ system_packages() { if [ "$(id -u)" -eq 0 ]; then debian_packages "$@"; fi; }
 
 # The tests install the other database servers and clients on first use.
 install_suite_tools() {
-  system_packages postgresql prometheus victoria-metrics curl ruby-activerecord ruby-pg chromium
+  system_packages postgresql prometheus victoria-metrics curl ruby-activerecord ruby-pg chromium-headless-shell
   python_packages
   client_tools python
 }

@@ -113,18 +113,21 @@ prometheus_3() {
   echo "$prefix/prometheus"
 }
 
-# Builds release 0.4.0 from the git history, in its own release profile, and prints its path. That takes two hours on two cores, once.
-previous_binary() {
-  local commit=2366fcd4
-  local prefix="$tools/stele-$commit"
+# release_binary COMMIT dev|release: builds an earlier release from the git history, and prints its path. On two cores, that takes
+# 20 minutes in the first profile and an hour or more in the second, once.
+release_binary() {
+  local prefix="$tools/stele-$1"
   if [ ! -x "$prefix/stele" ]; then
     mkdir -p "$prefix/source"
-    git -C "$repository" archive "$commit" | tar --extract --directory "$prefix/source" || return
-    (cd "$prefix/source" && CARGO_TARGET_DIR=target cargo build --locked --release >&2 && mv target/release/stele ..) || return
+    git -C "$repository" archive "$1" | tar --extract --directory "$prefix/source" || return
+    (cd "$prefix/source" && CARGO_TARGET_DIR=target cargo build --locked --profile "$2" >&2 && mv "target/${2/dev/debug}/stele" ..) || return
     rm -r "$prefix/source"
   fi
   echo "$prefix/stele"
 }
+
+# The optimised binary of release 0.4.0.
+previous_binary() { release_binary 2366fcd4 release; }
 
 # Installs the console's linters and type checker, at the versions of its lock file.
 node_packages() {

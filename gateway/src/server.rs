@@ -177,12 +177,6 @@ impl Gateway {
         &self.cluster
     }
 
-    /// The runner of derived tables, if it has one.
-    #[must_use]
-    pub fn runner(&self) -> Option<&Arc<Runner>> {
-        self.runner.as_ref()
-    }
-
     /// Releases the runner's claims, tells the master leader that it leaves, and keeps serving for the shutdown delay. Then it accepts
     /// no more connections or requests, and waits up to 20 s for those in flight.
     ///

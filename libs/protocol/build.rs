@@ -74,7 +74,6 @@ fn main() {
             Rpc("row_diff", "RowDiff", "tablet::cdc::RowDiffRequest", "tablet::cdc::RowDiffResponse", Neither),
             Rpc("stage", "Stage", "tablet::StageRequest", "tablet::Done", Neither),
             Rpc("apply", "Apply", "tablet::ApplyRequest", "tablet::Done", Neither),
-            Rpc("drop_staged", "DropStaged", "tablet::DropStagedRequest", "tablet::Done", Neither),
             Rpc("status", "Status", "tablet::StatusRequest", "tablet::StatusResponse", Neither),
             Rpc("poll", "Poll", "tablet::PollRequest", "tablet::PollResponse", Neither),
             Rpc("purge", "Purge", "tablet::PurgeRequest", "tablet::PurgeResponse", Neither),

@@ -62,8 +62,8 @@ pub use series::{SeriesBatches, SeriesSpec};
 pub use store_requests::Requests;
 pub use tablet::replica::{ReadReplica, ReplicaCursor, ReplicaFeed, ReplicaUpdate, Tail, TailReplay};
 pub use tablet::{
-    AppliedCommit, ArrowBatches, ChangeBatches, ChangePage, Ingest, KeySample, PackedBatches, RequestId, RowBatches, SamplesOutcome,
-    Tablet, TabletHealth, TabletOpen, TabletStats, Undecided,
+    AppliedCommit, ArrowBatches, ChangeBatches, ChangePage, KeySample, PackedBatches, RequestId, RowBatches, SamplesOutcome, Tablet,
+    TabletHealth, TabletOpen, TabletStats, Undecided,
 };
 pub use wal::{ObjectLogSettings, fence_log, replicated};
 

@@ -131,18 +131,14 @@ async fn write(tablet: &Tablet, random: &mut StdRng, value: u64) {
     rows.iter().for_each(|(n, v)| say(&format!("done {n} {v}")));
 }
 
-/// Some rows at once, as SSTables: by an unsorted load, or by an ingest.
+/// Some rows at once, as SSTables, by an unsorted load.
 async fn ingest(tablet: &Tablet, random: &mut StdRng, value: u64) {
     let rows: BTreeMap<u64, u64> = (0..random.random_range(1..8)).map(|i| (random.random_range(0..KEYS), value + i)).collect();
     rows.iter().for_each(|(n, v)| say(&format!("try {n} {v}")));
-    let mut mutations: Vec<_> = rows.iter().rev().map(|(n, v)| set(*n, *v)).collect();
-    let batch = ColumnarRows::of_mutations(&tablet.table(), &mutations).filter(|_| rows.len().is_multiple_of(2));
-    // A tablet declines a load without batches.
-    if tablet.load(Vec::from_iter(batch), 1, None).await.unwrap().is_none() {
-        mutations.reverse();
-        let mut ingest = tablet.ingest(None).await.unwrap();
-        ingest.add(mutations).await.unwrap();
-        ingest.commit().await.unwrap();
+    let mutations: Vec<_> = rows.iter().rev().map(|(n, v)| set(*n, *v)).collect();
+    let batch = ColumnarRows::of_mutations(&tablet.table(), &mutations).unwrap();
+    if tablet.load(vec![batch], 1, None).await.unwrap().is_none() {
+        tablet.write(mutations, None).await.unwrap();
     }
     rows.iter().for_each(|(n, v)| say(&format!("done {n} {v}")));
 }

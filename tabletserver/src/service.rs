@@ -29,10 +29,10 @@ use protocol::rpc::Json;
 use protocol::rpc::tablet::cdc::{ChangeLogRequest, ChangeLogResponse, RowDiffRequest, RowDiffResponse};
 use protocol::rpc::tablet::{
     ApplyRequest, ArrowChunk, ChangedTimes, ChangesRequest, ConditionalRequest, ConditionalResponse, DeleteRangeRequest,
-    DeleteRangeResponse, Done, DropStagedRequest, FollowRequest, FollowResponse, PollRequest, PollResponse, PurgeRequest, PurgeResponse,
-    ReadRequest, ReadResponse, STALENESS_KEY, ScanRequest, StageRequest, StatusRequest, StatusResponse, Target, TransactRequest, WirePage,
-    WirePageRead, WireSeriesPage, WireSeriesRead, WriteRequest, WriteResponse, WriteSamplesRequest, WriteSamplesResponse,
-    WriteTabletsRequest, WriteTabletsResponse,
+    DeleteRangeResponse, Done, FollowRequest, FollowResponse, PollRequest, PollResponse, PurgeRequest, PurgeResponse, ReadRequest,
+    ReadResponse, STALENESS_KEY, ScanRequest, StageRequest, StatusRequest, StatusResponse, Target, TransactRequest, WirePage, WirePageRead,
+    WireSeriesPage, WireSeriesRead, WriteRequest, WriteResponse, WriteSamplesRequest, WriteSamplesResponse, WriteTabletsRequest,
+    WriteTabletsResponse,
 };
 use protocol::rpc::tablets_service::tablets_server::Tablets;
 use std::sync::Arc;
@@ -164,10 +164,6 @@ impl Tablets for TabletsService {
     async fn apply(&self, request: Request<ApplyRequest>) -> Answer<Done> {
         let span = tablet_span!("tablet.apply", request);
         Ok(Response::new(derived::apply(&self.host, request.into_inner()).instrument(span).await?))
-    }
-
-    async fn drop_staged(&self, request: Request<DropStagedRequest>) -> Answer<Done> {
-        Ok(Response::new(derived::drop_staged(&self.host, request.into_inner()).await?))
     }
 
     async fn purge(&self, request: Request<PurgeRequest>) -> Answer<PurgeResponse> {

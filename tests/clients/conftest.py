@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 from harness import processes
 from harness.timing import periods
-from support import LONG, servers
+from support import servers
 from support.postgres import Postgres, real_postgres
 
 __all__ = ["periods"]
@@ -17,12 +17,6 @@ for variable in list(os.environ):
         del os.environ[variable]
 os.environ["no_proxy"] = ",".join(filter(None, [os.environ.get("no_proxy") or os.environ.get("NO_PROXY"), "localhost", "127.0.0.1"]))
 os.environ |= {"NO_GCE_CHECK": "true", "METADATA_SERVER_DETECTION": "none"}
-
-
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if not LONG:
-        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("long")])
-        items[:] = [item for item in items if not item.get_closest_marker("long")]
 
 
 @pytest.fixture(scope="session")

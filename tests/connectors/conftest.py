@@ -7,19 +7,12 @@ import pytest
 from harness import processes
 from harness.timing import FAILOVER, periods
 from kit import kafka_server, postgres_server, schema_registry, sources
-from support import LONG, servers
+from support import servers
 
 __all__ = ["periods"]
 
 for variable in [name for name in os.environ if name.startswith("PG")]:
     del os.environ[variable]
-
-
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if not LONG:
-        long = [item for item in items if item.get_closest_marker("long") and not item.get_closest_marker("short")]
-        config.hook.pytest_deselected(items=long)
-        items[:] = [item for item in items if item not in long]
 
 
 @pytest.fixture(scope="session")

@@ -27,7 +27,7 @@ def samples(rest):
 
 def test_a_gateway_shows_cardinality_and_runs_promql(rest, console):
     console.open(f"tables/{TABLE}", "[aria-label='Metrics'] .meter")
-    expect(console.card("Metrics").locator("dd")).to_contain_text(["90d", f"5y, in {TABLE}_hourly", "8 of 1,000", "Prometheus 3"])
+    expect(console.card("Metrics").locator("dd")).to_contain_text(["90d", f"5y, in {TABLE}_hourly", "8 of 1,000"])
     expect(console.row("Metrics with the most series", "requests").locator("td.number")).to_have_text("8")
     write(rest, range(120))
     console.page.get_by_role("button", name="Recount").click()

@@ -9,7 +9,7 @@ from support import servers
 
 PREVIOUS = os.environ.get("STELE_TEST_PREVIOUS_BINARY")
 RELEASE_0_3 = os.environ.get("STELE_TEST_0_3_BINARY")
-needs_release_0_3 = pytest.mark.skipif(not RELEASE_0_3, reason="STELE_TEST_0_3_BINARY is not set")
+needs_release_0_3 = pytest.mark.skipif(not RELEASE_0_3, reason="STELE_TEST_0_3_BINARY is not set; `.ci/long upgrade` builds it")
 ORDERS = "insert into orders select n, n % 700, n * 1.25, now() - n * interval '1 minute', 'n' || n from generate_series({}, {}) n"
 # Smaller tables are rebuilt in every run.
 ROWS = 25_000

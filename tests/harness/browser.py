@@ -45,7 +45,8 @@ SHOWN = r"""async ([selector, timeout]) => {
 
 
 def find_chromium() -> str | None:
-    return shutil.which("chromium") or shutil.which("chromium-browser")
+    """Prefers the headless shell. The full browser builds a window for each tab, which takes more time than most pages."""
+    return shutil.which("chromium-headless-shell") or shutil.which("chromium") or shutil.which("chromium-browser")
 
 
 @contextmanager

@@ -10,12 +10,13 @@ from pathlib import Path
 
 import pytest
 
+from .forms import LONG
 from .server import TIMING
 
 PERIODS: dict[str, str] = json.loads((Path(__file__).parent.parent / "timing.json").read_text())
 # The variables of a process whose failover is tested: it keeps the leases of production.
 FAILOVER = {TIMING: PERIODS["short_expiries"]}
-DEFAULT = FAILOVER if os.environ.get("STELE_TEST_LONG") == "1" else {TIMING: ",".join(PERIODS.values())}
+DEFAULT = FAILOVER if LONG else {TIMING: ",".join(PERIODS.values())}
 # The modules that kill or freeze processes of their own, and wait for the takeover.
 FAILOVER_MODULES = {
     "test_copied_folders",

@@ -26,5 +26,5 @@ releases! {
     release_0_1 = "1374b53": check;
     release_0_2 = "ce691201": check, features;
     release_0_3 = "e5645e7e": check, features, sql_objects;
-    release_0_4 = "2366fcd4": check, features, sql_objects, streams, replicated_wal, surface;
+    release_0_4 = "2366fcd4": check, features, sql_objects, streams, replicated_wal, migrations, surface;
 }

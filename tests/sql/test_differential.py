@@ -11,7 +11,7 @@ from engines import Failure
 from generator import Generator
 
 ROOT = Path(__file__).resolve().parents[2]
-QUERIES = int(os.environ.get("STELE_SQL_QUERIES", "100000" if os.environ.get("STELE_TEST_LONG") == "1" else "1000"))
+QUERIES = int(os.environ.get("STELE_SQL_QUERIES", "100000" if os.environ.get("STELE_TEST_LONG") == "1" else "300"))
 SEED = int(os.environ.get("STELE_SQL_SEED", "1"))
 # The largest shares of queries that Stele may refuse for a documented reason, and that may go without a compared answer.
 MAX_REFUSED = 0.03

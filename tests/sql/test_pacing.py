@@ -60,12 +60,13 @@ def test_a_stream_gets_fewer_rounds_than_it_has_writes(server):
 
 def test_a_new_gateway_takes_over_busy_tables(tmp_path):
     binary = os.environ["STELE"]
-    with processes.cluster(binary, tmp_path) as cluster:
+    with processes.cluster(binary, tmp_path, master_count=1) as cluster:
         bank, masters = Bank(cluster.rest, [DIAMOND]), ",".join(master.address for master in cluster.masters)
-        busy = "select runner from system.runs where status in ('published', 'unchanged') group by 1 having count(*) > 10"
-        with bank.streaming(200):
-            wait_for("a busy gateway", lambda: cluster.rest.sql(busy), 60)
+        # On a busy machine, the pacer stretches a round to many seconds. A gateway may get only one run of each round.
+        busy = "select runner from system.runs where status in ('published', 'unchanged') group by 1 having count(*) > 4"
+        with bank.streaming(40):
+            wait_for("a busy gateway", lambda: cluster.rest.sql(busy))
             with processes.Process([binary, "gateway", "--masters", masters], tmp_path / "second.log"):
-                wait_for("two busy gateways", lambda: len(cluster.rest.sql(busy)) == 2, 60)
+                wait_for("two busy gateways", lambda: len(cluster.rest.sql(busy)) == 2)
         execute(cluster.rest, "refresh materialized view total")
         assert cluster.rest.sql("select cents::bigint from public.total") == [[0]]

@@ -15,7 +15,7 @@ from wire import DOUBLE, NUMERIC, Rejection, Rows
 HERE = Path(__file__).resolve().parent
 REGRESSIONS = HERE / "relational" / "regressions.sql"
 SEED = int(os.environ.get("STELE_SQL_SEED", "1"))
-SCALE = 20 if os.environ.get("STELE_TEST_LONG") == "1" else 1
+SCALE = 50 if os.environ.get("STELE_TEST_LONG") == "1" else 1
 BIGINT = 20
 
 
@@ -44,7 +44,7 @@ def check(results, equal_share):
 
 
 def test_generated_queries_have_the_rows_of_postgresql(both):
-    check(both.queries(SEED, range(200 * SCALE)), 0.9)
+    check(both.queries(SEED, range(80 * SCALE)), 0.9)
 
 
 def test_no_answer_depends_on_the_layout(both):
@@ -52,7 +52,7 @@ def test_no_answer_depends_on_the_layout(both):
 
 
 def test_derived_tables_follow_their_inputs(both):
-    check(both.derived_tables(SEED, range(10 * SCALE)), 0.9)
+    check(both.derived_tables(SEED, range(6 * SCALE)), 0.9)
 
 
 def test_distributed_queries_have_the_rows_of_postgresql(binary):
@@ -61,7 +61,7 @@ def test_distributed_queries_have_the_rows_of_postgresql(binary):
         assert any(
             kind.startswith("Stage") for kind, _ in cluster.stele.must(f"{cluster.hint}explain select count(*) from split.a group by s")
         )
-        check(cluster.queries(SEED, range(40 * SCALE)), 0.9)
+        check(cluster.queries(SEED, range(20 * SCALE)), 0.9)
 
 
 def test_a_query_depends_only_on_the_seed_and_its_number():

@@ -29,3 +29,23 @@ async fn is_too_old(net: &SharedNet, address: &str) -> bool {
     let answer = RaftClient::new(channel).sees_mark(Frame::default()).await;
     answer.is_err_and(|status| status.code() == Code::Unimplemented)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::rpc::net::Tcp;
+    use tonic::service::Routes;
+    use tonic::transport::Server;
+    use tonic::transport::server::TcpIncoming;
+
+    #[tokio::test]
+    async fn a_master_without_the_method_is_refused_and_a_stopped_one_is_not() {
+        let bind = || TcpIncoming::bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let (old, silent) = (bind(), bind());
+        let addresses = [&silent, &old].map(|port| port.local_addr().unwrap().to_string());
+        tokio::spawn(Server::builder().add_routes(Routes::default()).serve_with_incoming(old));
+        check_masters(&Tcp::shared(), &addresses[..1]).await.unwrap();
+        let refusal = check_masters(&Tcp::shared(), &addresses).await.unwrap_err().message;
+        assert!(refusal.contains(&addresses[1]) && refusal.contains("stop all processes"), "{refusal}");
+    }
+}

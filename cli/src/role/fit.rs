@@ -293,9 +293,8 @@ mod tests {
     }
 
     fn built_in() -> Sizes {
-        let listen = "127.0.0.1:0".parse().unwrap();
-        let server = TabletServerConfig::new(listen, "a".into(), "b".into(), Vec::new());
-        Sizes::of(Some(&server), Some(&GatewayConfig::new(listen, Vec::new())))
+        let server = serde_json::from_str(r#"{"data_dir": "a", "store": "b", "masters": []}"#).unwrap();
+        Sizes::of(Some(&server), Some(&serde_json::from_str(r#"{"masters": []}"#).unwrap()))
     }
 
     #[test]

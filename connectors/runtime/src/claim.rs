@@ -61,12 +61,6 @@ impl Claim {
         self.submit(version, &[RecordWrite { key, value: Some(definition.value.clone()), expected: Some(definition.version) }]).await
     }
 
-    /// A number that is higher than that of every earlier holder.
-    #[must_use]
-    pub fn epoch(&self) -> u64 {
-        self.epoch
-    }
-
     /// Reads or changes the status. The next commit or renewal publishes it.
     pub fn report<T>(&self, change: impl FnOnce(&mut Report) -> T) -> T {
         change(&mut self.record.lock().report)

@@ -481,14 +481,6 @@ impl Cluster {
         stage::apply(self, table, runs).await
     }
 
-    /// Drops what a run has staged.
-    ///
-    /// # Errors
-    /// `Unavailable` if a tablet stays unreachable.
-    pub async fn drop_staged(&self, table: &Table, run: RunId) -> Result<()> {
-        stage::drop_staged(self, table, run).await
-    }
-
     /// The state of each of a table's tablets, in key order.
     ///
     /// # Errors

@@ -1,6 +1,6 @@
-//! Staged writes to derived tables: sends a run's edits to their tablets, and later applies or drops them.
+//! Staged writes to derived tables: sends a run's edits to their tablets, and later applies them.
 //!
-//! Staged edits are durable, but invisible until the run is published.
+//! Staged edits are durable, but invisible until the run is published. The master has those of an aborted run dropped.
 
 use super::Cluster;
 use super::call::{BULK_TIMEOUT, Client};
@@ -13,7 +13,7 @@ use common::schema::Table;
 use common::{Error, Result};
 use futures::stream::{self, FuturesUnordered, StreamExt, TryStreamExt};
 use protocol::catalog::Tablet;
-use protocol::rpc::tablet::{ApplyRequest, DropStagedRequest, RunVersion, StageRequest};
+use protocol::rpc::tablet::{ApplyRequest, RunVersion, StageRequest};
 use std::ops::Range;
 
 /// Bytes of edits at which a part is closed. Each large one becomes SSTables of its own, within the time of one call.
@@ -81,15 +81,6 @@ pub(super) async fn apply(cluster: &Cluster, table: &Table, runs: &[(RunId, Seq)
         let request = ApplyRequest { target: Some(target), runs: versions.clone() };
         async move { client.apply(request).await }
     };
-    let tablets = tablets(cluster, table)?;
-    stream::iter(tablets)
-        .map(Ok)
-        .try_for_each_concurrent(MAX_CONCURRENT_CALLS, async |t| cluster.call(t.table, t.id, &send).await.map(drop))
-        .await
-}
-
-pub(super) async fn drop_staged(cluster: &Cluster, table: &Table, run: RunId) -> Result<()> {
-    let send = |mut client: Client, target| async move { client.drop_staged(DropStagedRequest { target: Some(target), run: run.0 }).await };
     let tablets = tablets(cluster, table)?;
     stream::iter(tablets)
         .map(Ok)

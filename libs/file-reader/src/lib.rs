@@ -25,7 +25,6 @@
 //! `reload_options()` says how to read a rejects file.
 //! `read_into()` gives rows to a [`common::row::sink::RowSink`] instead, and skips JSON for the common forms of values.
 //! `read_columns()` gives many rows of a CSV, Parquet or Arrow input at once.
-//! [`LineConverter`] converts single NDJSON lines for a caller that splits lines itself.
 //!
 //! Fatal errors are `InvalidArgument` and begin with the input's name in quotes. [`error_position`] returns their line.
 //!
@@ -63,5 +62,5 @@ pub use input::Input;
 pub use messages::{Warning, error_position};
 pub use options::{DateOrder, DecimalMark, EpochUnit, Escape, Format, OptionStyle, ReadOptions, parse_separator};
 pub use partition::Partition;
-pub use reader::{LineConverter, Next, Numbering, Reader};
+pub use reader::{Next, Numbering, Reader};
 pub use source::Source;

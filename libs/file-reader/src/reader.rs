@@ -3,11 +3,11 @@
 use crate::columns::{Columns, member};
 use crate::columnwise::ColumnReader;
 use crate::convert::{Converter, SinkFields};
-use crate::formats::{Record, json};
-use crate::messages::{Warning, Warnings};
+use crate::formats::Record;
+use crate::messages::Warning;
 use crate::options::{Format, ReadOptions};
 use crate::source::{LOOKAHEAD_BYTES, Source};
-use crate::values::{Conventions, Fault, Question, Survey};
+use crate::values::{Fault, Question, Survey};
 use common::row::sink::{ColumnSink, RowSink};
 use common::schema::TableSpec;
 use common::{Error, Result};
@@ -209,48 +209,5 @@ impl Reader {
     #[must_use]
     pub fn bytes_read(&self) -> u64 {
         self.source.bytes_read()
-    }
-}
-
-/// Converts NDJSON lines one at a time. It cannot look ahead, so only earlier lines and options settle an ambiguous value.
-pub struct LineConverter {
-    converter: Converter,
-    record: Record,
-    warnings: Warnings,
-}
-
-impl LineConverter {
-    /// A converter for the lines of one input.
-    ///
-    /// # Errors
-    /// `InvalidArgument` if an option is invalid.
-    pub fn new(spec: &TableSpec, options: &ReadOptions) -> Result<Self> {
-        let columns = Columns::new(spec, None).map_err(Error::invalid)?;
-        let conventions = Conventions::new(options, true).map_err(Error::invalid)?;
-        Ok(Self { converter: Converter::new(columns, conventions), record: Record::default(), warnings: Warnings::default() })
-    }
-
-    /// Appends the row in `line`, which must not be blank, to `out`. Warnings carry `position`.
-    ///
-    /// # Errors
-    /// The reason why the line is rejected. `out` is then unchanged.
-    pub fn convert(&mut self, position: u64, line: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
-        self.record.reset(position);
-        json::parse_object(line, &mut self.record, self.converter.conventions.style, &mut self.warnings);
-        loop {
-            match self.converter.convert(&self.record, 0, out, &mut self.warnings) {
-                Err(Fault::Undecided(question)) => {
-                    let mut survey = Survey::new(question);
-                    self.converter.survey(&self.record, &mut survey);
-                    self.converter.conventions.conclude(&survey);
-                }
-                done => return done.map_err(Fault::into_message),
-            }
-        }
-    }
-
-    /// The warnings since the last call.
-    pub fn take_warnings(&mut self) -> Vec<Warning> {
-        self.warnings.take()
     }
 }

@@ -150,37 +150,6 @@ fn gateway_listen() -> SocketAddr {
 const DEFAULT_DISK_CACHE_BYTES: u64 = 1 << 30;
 
 impl TabletServerConfig {
-    /// A tablet server with every other setting at its default.
-    #[must_use]
-    pub fn new(listen: SocketAddr, data_dir: PathBuf, store: String, masters: Vec<String>) -> Self {
-        Self {
-            listen,
-            advertise: None,
-            data_dir,
-            store,
-            masters,
-            log: LogKind::default(),
-            zone: None,
-            memtable_bytes: default_memtable_bytes(),
-            series_memtable_bytes: default_series_memtable_bytes(),
-            replica_memtable_bytes: None,
-            cache_bytes: default_cache_bytes(),
-            disk_cache_bytes: None,
-            cache_dir: None,
-            scrub_interval_seconds: default_scrub_interval_seconds(),
-            wal_puts_per_second: default_wal_puts_per_second(),
-            scrub_bytes_per_second: default_scrub_bytes_per_second(),
-            serve_without_masters_seconds: default_serve_without_masters_seconds(),
-            stage_worker: true,
-            stage_listen: None,
-            stage_memory_bytes: None,
-            spill_dir: None,
-            spill_bytes: default_spill_bytes(),
-            self_metrics: false,
-            tls: TlsSettings::default(),
-        }
-    }
-
     /// Whether the object store is a cloud store, and not a folder.
     #[must_use]
     pub fn has_remote_store(&self) -> bool {
@@ -323,38 +292,6 @@ pub struct GatewayConfig {
     pub tls: TlsSettings,
 }
 
-impl GatewayConfig {
-    /// A gateway with every other setting at its default.
-    #[must_use]
-    pub fn new(listen: SocketAddr, masters: Vec<String>) -> Self {
-        Self {
-            listen,
-            masters,
-            runs: true,
-            workers: default_workers(),
-            run_memory_bytes: default_run_memory_bytes(),
-            run_cgroup: None,
-            name: None,
-            write_buffer_bytes: default_write_buffer_bytes(),
-            hedge_reads_after_ms: None,
-            webhook: None,
-            query_workers: default_query_workers(),
-            query_memory_bytes: default_query_memory_bytes(),
-            query_timeout_seconds: default_query_timeout_seconds(),
-            allowed_hosts: Vec::new(),
-            spill_dir: None,
-            spill_bytes: default_spill_bytes(),
-            shutdown_delay_seconds: 0,
-            pod_runners: false,
-            postgres: PostgresConfig::default(),
-            connector: ConnectorConfig::default(),
-            auth: AuthConfig::default(),
-            self_metrics: false,
-            tls: TlsSettings::default(),
-        }
-    }
-}
-
 /// Enough that a few long queries leave workers for the short ones. An idle worker holds about 20 MiB.
 fn default_query_workers() -> usize {
     32
@@ -394,8 +331,8 @@ mod tests {
     use super::*;
 
     fn disk_cache(store: &str, disk_cache_bytes: Option<u64>) -> Option<u64> {
-        let defaults = TabletServerConfig::new(local(0), PathBuf::from("data"), store.to_owned(), Vec::new());
-        TabletServerConfig { disk_cache_bytes, ..defaults }.disk_cache()
+        let settings = serde_json::json!({"data_dir": "data", "store": store, "masters": [], "disk_cache_bytes": disk_cache_bytes});
+        serde_json::from_value::<TabletServerConfig>(settings).unwrap().disk_cache()
     }
 
     #[test]

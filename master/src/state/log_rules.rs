@@ -7,7 +7,7 @@
 use super::ClusterState;
 
 pub(crate) const UNDO: &str = "features/undo";
-pub(crate) const LINEAGE: &str = "features/lineage";
+pub const LINEAGE: &str = "features/lineage";
 pub(crate) const SSTABLE_V5: &str = "features/sstable-v5";
 
 impl ClusterState {

@@ -7,7 +7,9 @@ mod deep_specs;
 
 pub(crate) use deep_specs::{apply_repaired, repair_backup, repair_state};
 
-use crate::state::log_rules::{LINEAGE, SSTABLE_V5, UNDO};
+pub use crate::state::log_rules::LINEAGE;
+
+use crate::state::log_rules::{SSTABLE_V5, UNDO};
 use common::{Error, Result};
 use protocol::catalog::{Author, Record, RecordValue, RecordWrite};
 use protocol::rpc::Json;

@@ -22,7 +22,6 @@ pub use read::key_samples::KeySample;
 pub(crate) use state::inner::Inner;
 pub use state::lock_table::AppliedCommit;
 pub use stats::TabletStats;
-pub use write::ingest::Ingest;
 pub use write::samples::SamplesOutcome;
 pub use write::transaction::Undecided;
 
@@ -169,16 +168,6 @@ impl Tablet {
     /// As there.
     pub async fn erase_range(&self, range: KeyRange, request_id: Option<RequestId>) -> Result<Committed> {
         self.inner.delete_range(range, request_id, true).await
-    }
-
-    /// Begins an ingest: rows in key order that become SSTables at once, past log and memtable, and rows of the tablet all
-    /// together with [`Ingest::commit`]. For loads of many rows: each ingest makes at least one SSTable of every slice that it
-    /// has rows in. A repetition with the `request_id` of one that was committed in the last 60 s gets its result.
-    ///
-    /// # Errors
-    /// `FailedPrecondition` for a derived table, `ResourceExhausted` (with a time to wait), and as for [`Self::write`].
-    pub async fn ingest(&self, request_id: Option<RequestId>) -> Result<Ingest> {
-        Ingest::begin(&self.inner, request_id).await
     }
 
     /// The newest readable seq; a derived table's applied version.

@@ -12,7 +12,6 @@ use common::ErrorKind;
 use common::ids::{Epoch, Seq, TableId, TabletId};
 use common::key::KeyRange;
 use common::row::{Mutation, ReadSpec, RowMutation};
-use common::schema::TableKind;
 use std::time::Duration;
 
 async fn manifest(world: &World) -> Manifest {
@@ -153,12 +152,6 @@ async fn wrong_rows_are_refused_by_name_and_the_ingest_can_go_on() {
     assert_eq!(values(&t, Seq::MAX).await, ["b=1", "c=3"]);
     let e = t.ingest(None).await.unwrap().commit().await.unwrap_err();
     assert!(e.kind == ErrorKind::InvalidArgument && e.message.contains("without rows"), "{e}");
-}
-
-#[tokio::test]
-async fn a_derived_table_takes_no_ingest() {
-    let (_, t) = World::of(TableKind::Derived).start().await;
-    assert_eq!(t.ingest(None).await.unwrap_err().kind, ErrorKind::FailedPrecondition);
 }
 
 #[tokio::test]

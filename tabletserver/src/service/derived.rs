@@ -7,7 +7,7 @@ use common::ids::{RunId, Seq};
 use common::schema::Table;
 use common::{Error, Result};
 use protocol::environment;
-use protocol::rpc::tablet::{ApplyRequest, Done, DropStagedRequest, StageRequest};
+use protocol::rpc::tablet::{ApplyRequest, Done, StageRequest};
 use storage::Requests;
 
 /// Keeps rows of a run, all or none.
@@ -43,12 +43,5 @@ pub async fn apply(host: &Host, request: ApplyRequest) -> Result<Done> {
     let tablet = host.tablet(request.target)?;
     let runs: Vec<_> = request.runs.iter().map(|r| (RunId(r.run), Seq(r.version))).collect();
     host.show(&tablet, &runs).await?;
-    Ok(Done::default())
-}
-
-/// Forgets an aborted run's rows.
-pub async fn drop_staged(host: &Host, request: DropStagedRequest) -> Result<Done> {
-    let tablet = host.tablet(request.target)?;
-    tablet.drop_staged(RunId(request.run)).await.map_err(|e| host.refuse(&tablet, e))?;
     Ok(Done::default())
 }

@@ -4,7 +4,7 @@ use common::edit::{EditCell, RowEdit};
 use common::ids::{RunId, Seq};
 use common::row::{Mutation, RowMutation};
 use common::schema::{Table, TableKind};
-use protocol::rpc::tablet::{ApplyRequest, DropStagedRequest, ReadAt, RunVersion, StageRequest};
+use protocol::rpc::tablet::{ApplyRequest, ReadAt, RunVersion, StageRequest};
 
 async fn stage(client: &mut Client, table: &Table, run: u64, rows: Vec<RowMutation>) {
     let mut edits = Vec::new();
@@ -56,10 +56,9 @@ async fn runs_are_applied_and_dropped_by_request_and_by_order() {
     world.order(|said| said.desired[0].runs = vec![(RunId(12), Seq(2))]);
     world.until(|r| r.tablets.iter().any(|t| t.visible_seq == Seq(2))).await;
     assert_eq!(scan(&mut c, &t, &["k"], ReadAt::newest()).await.unwrap(), ["11", "12"]);
-    c.drop_staged(DropStagedRequest { target: target(&t), run: 13 }).await.unwrap();
-    assert_eq!(scan(&mut c, &t, &["k"], at(3, &[(13, 3)])).await.unwrap(), ["11", "12"], "what was dropped does not come back");
-    let taken = world.order(|said| said.desired[0].aborted = vec![RunId(14)]);
+    let taken = world.order(|said| said.desired[0].aborted = vec![RunId(13)]);
     world.until_taken(taken).await;
+    assert_eq!(scan(&mut c, &t, &["k"], at(3, &[(13, 3)])).await.unwrap(), ["11", "12"], "what was dropped does not come back");
     server.shutdown().await.unwrap();
 }
 

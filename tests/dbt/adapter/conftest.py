@@ -14,12 +14,6 @@ for variable in [name for name in os.environ if name.startswith(("PG", "DBT_"))]
 os.environ |= {"DO_NOT_TRACK": "1", "DBT_SEND_ANONYMOUS_USAGE_STATS": "false"}
 
 
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if os.environ.get("STELE_TEST_LONG") != "1":
-        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("long")])
-        items[:] = [item for item in items if not item.get_closest_marker("long")]
-
-
 @pytest.fixture(scope="session")
 def stele(tmp_path_factory: pytest.TempPathFactory) -> Iterator[processes.Process]:
     with processes.up(os.environ["STELE_TEST_BINARY"], tmp_path_factory.mktemp("up"), *processes.FREE_PG_PORT) as process:

@@ -65,17 +65,6 @@ impl Series {
     pub fn histograms(&self) -> Result<Vec<(i64, Histogram)>> {
         self.composites.iter().map(|(time, composite)| Ok((*time, Histogram::from_composite(composite)?))).collect()
     }
-
-    /// Removes and returns the native histograms. Floats and true stale markers remain.
-    pub fn take_histograms(&mut self) -> Result<Vec<(i64, Histogram)>> {
-        let histograms = self.histograms()?;
-        if !histograms.is_empty() {
-            let mut taken = self.composites.drain(..).map(|(time, _)| time).peekable();
-            let samples = self.times.iter().copied().zip(self.values.iter().copied());
-            (self.times, self.values) = samples.filter(|(time, _)| taken.next_if_eq(time).is_none()).unzip();
-        }
-        Ok(histograms)
-    }
 }
 
 fn bucket_fields(section: u64, buckets: &[Bucket]) -> impl Iterator<Item = (u64, f64)> {

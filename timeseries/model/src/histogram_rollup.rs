@@ -45,11 +45,6 @@ impl HistogramRollup {
         self.last.clone_from(&later.last);
     }
 
-    /// The memory that it takes.
-    pub fn bytes(&self) -> usize {
-        self.parts().into_iter().flatten().map(Histogram::bytes).sum()
-    }
-
     fn parts(&self) -> [Option<&Histogram>; 4] {
         [Some(&self.first), Some(&self.last), self.sum.as_ref(), self.increase.as_ref()]
     }

@@ -7,6 +7,7 @@ use cluster_client::Cluster;
 use common::ids::TableId;
 use common::schema::{Table, TableKind};
 use common::{Error, Result};
+use master::upgrade::LINEAGE;
 use protocol::catalog::{Catalog, RecordWrite};
 use protocol::environment::{self, PRODUCTION};
 use protocol::rpc::master::Command;
@@ -16,15 +17,12 @@ use std::sync::Arc;
 
 pub(super) const MIGRATION: Migration = Migration { name: "access notices", is_needed, run: |cluster| Box::pin(run(cluster)) };
 
-/// The record with which a cluster has begun to record lineage.
-const LINEAGE_RECORD: &str = "features/lineage";
 /// The lines of each part. One more line counts the rest.
 const MAX_LINES: usize = 50;
 
 fn is_needed(catalog: &Catalog) -> bool {
     let version = |key| catalog.record(key).map(|record| record.version);
-    version(NOTICES_RECORD).is_none()
-        && version(POLICY_RECORD).zip(version(LINEAGE_RECORD)).is_some_and(|(policy, lineage)| policy <= lineage)
+    version(NOTICES_RECORD).is_none() && version(POLICY_RECORD).zip(version(LINEAGE)).is_some_and(|(policy, lineage)| policy <= lineage)
 }
 
 async fn run(cluster: &Cluster) -> Result<()> {
@@ -124,7 +122,7 @@ mod tests {
         let roles = json!({"reader": {"grants": [{"on": "*", "rights": ["read"]}]}, "unmasker": {"masks": {"personal": "clear"}}});
         let policy = serde_json::from_value(json!({"roles": roles, "row_policies": {}})).unwrap();
         let stored = StoredPolicy { policy, ..query::authorization::empty_policy() };
-        put(&mut catalog, LINEAGE_RECORD, &true, 2);
+        put(&mut catalog, LINEAGE, &true, 2);
         put(&mut catalog, POLICY_RECORD, &stored, 3);
         assert!(!is_needed(&catalog));
 

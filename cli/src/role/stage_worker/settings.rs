@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     fn config(listen: &str) -> TabletServerConfig {
-        TabletServerConfig::new(listen.parse().unwrap(), "a".into(), "b".into(), Vec::new())
+        serde_json::from_value(serde_json::json!({"listen": listen, "data_dir": "a", "store": "b", "masters": []})).unwrap()
     }
 
     #[test]

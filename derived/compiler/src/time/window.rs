@@ -244,12 +244,6 @@ impl Windows {
         }
     }
 
-    /// The IANA name of the zone.
-    #[must_use]
-    pub fn zone(&self) -> &'static str {
-        self.zone.name()
-    }
-
     /// Length and a start of windows that are all equally long, µs. Years of hourly windows are walked at every
     /// decision: these need no calendar.
     fn even(&self) -> Option<(i64, i64)> {

@@ -39,17 +39,6 @@ pub struct SamplesWritten {
 }
 
 impl Refusal {
-    /// Its name as a metric label.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::TooOld => "too_old",
-            Self::SeriesLimit => "series_limit",
-            Self::Erased => "erased",
-            Self::Overlap => "overlap",
-        }
-    }
-
     /// The message for a sample that was refused.
     #[must_use]
     pub fn explain(self, table: &Table, sample: &Sample<'_>) -> String {

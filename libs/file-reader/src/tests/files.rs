@@ -1,7 +1,7 @@
 //! Text formats, compression and encodings.
 
 use super::support::{check, drain, fits, load, options, table};
-use crate::{Input, LineConverter, Next, Numbering, ReadOptions, Reader, Source, error_position};
+use crate::{Input, Next, Numbering, ReadOptions, Reader, Source, error_position};
 use common::schema::TableSpec;
 use serde_json::json;
 use std::io::{self, Read, Write};
@@ -184,13 +184,4 @@ fn an_endless_record_is_fatal() {
     let mut reader = Reader::new(Source::open(input, &options(r#"{"separator": ","}"#)).unwrap(), &people(), None).unwrap();
     let error = reader.read(&mut Vec::new()).unwrap_err();
     assert_eq!(error_position(&error, "f"), (2, "the record has more than 100000 fields: write one record per line"));
-}
-
-#[test]
-fn single_lines_are_converted_without_lookahead() {
-    let (mut converter, mut row) = (LineConverter::new(&table(json!({"at": "timestamp"})), &options("{}")).unwrap(), Vec::new());
-    assert!(converter.convert(1, br#"{"id":1,"at":5}"#, &mut row).unwrap_err().contains("--epoch-unit"));
-    converter.convert(2, br#"{"id":"2","at":1768467600}"#, &mut row).unwrap();
-    assert_eq!(row, br#"{"id":2,"at":"2026-01-15T09:00:00Z"}"#);
-    assert_eq!(converter.take_warnings()[0].position, 2);
 }

@@ -54,7 +54,6 @@ const METHODS: [(&str, Shape, Traced); 36] = [
     ("/stele.v1.Tablets/RowDiff", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/Stage", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/Apply", Shape::Unary, Traced::Always),
-    ("/stele.v1.Tablets/DropStaged", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/Poll", Shape::Unary, Traced::WithParent),
     ("/stele.v1.Tablets/Status", Shape::Unary, Traced::WithParent),
     ("/stele.v1.Tablets/Purge", Shape::Unary, Traced::WithParent),

@@ -34,7 +34,7 @@ pub use read::{
     WireCell, WireColumn, WireReadSpec, WireRow, WireTopN,
 };
 pub use replicas::{FollowRequest, FollowResponse, STALENESS_KEY, TailRequest};
-pub use runs::{ApplyRequest, DropStagedRequest, StageRequest};
+pub use runs::{ApplyRequest, StageRequest};
 pub use samples::*;
 pub use select::{SeriesPage, SeriesPages, SeriesRead, WireSeriesPage, WireSeriesRead};
 pub use transaction::{RecentCommit, RecentCommits, TransactRequest, decode_reply, encode_reply};

@@ -8,7 +8,6 @@ pub use builder::BatchBuilder;
 
 use crate::composite::Composite;
 use crate::strings::Strings;
-use crate::time::InclusiveTimeRange;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The limit on the text of each dictionary of a batch.
@@ -111,11 +110,6 @@ impl SampleBatch {
     /// The samples in order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = Sample<'_>> {
         (0..self.len()).map(|index| self.get(index))
-    }
-
-    /// The earliest and the latest time.
-    pub fn time_range(&self) -> InclusiveTimeRange {
-        self.times.iter().fold(InclusiveTimeRange::EMPTY, |range, time| range.union(InclusiveTimeRange::new(*time, *time)))
     }
 
     /// The bytes of memory in use.

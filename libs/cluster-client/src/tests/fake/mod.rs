@@ -357,10 +357,6 @@ impl Tablets for Fake {
     async fn apply(&self, _: Request<ApplyRequest>) -> Answer<Done> {
         Ok(Response::new(Done::default()))
     }
-
-    async fn drop_staged(&self, _: Request<DropStagedRequest>) -> Answer<Done> {
-        Ok(Response::new(Done::default()))
-    }
 }
 
 fn loaded_rows(batches: &[bytes::Bytes]) -> Vec<WireRowMutation> {

@@ -34,14 +34,3 @@ pub struct ApplyRequest {
     #[prost(message, repeated, tag = "2")]
     pub runs: Vec<RunVersion>,
 }
-
-/// Tells a tablet that Raft has recorded a run as aborted.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct DropStagedRequest {
-    /// Which tablet.
-    #[prost(message, optional, tag = "1")]
-    pub target: Option<Target>,
-    /// [`common::ids::RunId`].
-    #[prost(uint64, tag = "2")]
-    pub run: u64,
-}
