@@ -168,14 +168,6 @@ counters! {
     kept_bytes,
 }
 
-impl MetricsSnapshot {
-    /// Bytes of live SSTables for each byte that full compactions would keep, about: 1 at best, and where nothing is stored.
-    #[must_use]
-    pub fn space_amplification(&self) -> f64 {
-        space_amplification(self.stored_bytes, self.kept_bytes)
-    }
-}
-
 /// The engine's current sizes that [`MetricsSnapshot`] does not hold.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sizes {
@@ -265,12 +257,6 @@ fn export_caches(stats: &MetricsSnapshot, sizes: &Sizes, samples: &mut Samples) 
     );
     samples.counter("stele_block_excerpts", "Times that a row read decoded only its own rows of a block", &[], stats.block_excerpts as f64);
     samples.counter("stele_block_promotions", "Times that row reads had a whole block decoded", &[], stats.blocks_promoted as f64);
-}
-
-/// Bytes stored for each byte that is still wanted: 1 at best, and where nothing is stored. Where nothing is wanted any
-/// more, all that is stored counts.
-pub(crate) fn space_amplification(stored: u64, kept: u64) -> f64 {
-    if stored == 0 { 1.0 } else { stored as f64 / kept.max(1) as f64 }
 }
 
 /// A number that only grows, or one that is held now.

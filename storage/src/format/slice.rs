@@ -66,13 +66,6 @@ impl Slice {
             Self::Month(n) => TimeRange { start: from(first_day(n), DAY), end: from(first_day(n.saturating_add(1)), DAY) },
         }
     }
-
-    /// Whether some time lies in both.
-    #[must_use]
-    pub fn overlaps(self, other: Self) -> bool {
-        let (a, b) = (self.times(), other.times());
-        a.start < b.end && b.start < a.end
-    }
 }
 
 /// Days from 0000-03-01 to 1970-01-01: years then end with February, and leap days come last.
@@ -125,7 +118,7 @@ mod tests {
         fn every_time_lies_in_its_slices(t in any::<i64>(), n in any::<i64>()) {
             for slice in [Slice::hour(Micros(t)), Slice::day(Micros(t)), Slice::month(Micros(t))] {
                 prop_assert!(slice.times().contains(Micros(t)), "{:?}", slice);
-                prop_assert!(slice.overlaps(Slice::hour(Micros(t))));
+                prop_assert!(slice.times().contains(Slice::hour(Micros(t)).times().start));
             }
             for damaged in [Slice::Hour(n), Slice::Day(n), Slice::Month(n)] {
                 prop_assert!(damaged.times().start <= damaged.times().end);

@@ -25,11 +25,3 @@ pub struct TabletStats {
     /// The earliest event time in SSTables of which each row key has one, deleted rows included.
     pub earliest: Option<Micros>,
 }
-
-impl TabletStats {
-    /// Bytes in SSTables for each byte that a full compaction would keep, about: 1 at best, and where nothing is stored.
-    #[must_use]
-    pub fn space_amplification(&self) -> f64 {
-        crate::metrics::space_amplification(self.stored_bytes, self.kept_bytes)
-    }
-}

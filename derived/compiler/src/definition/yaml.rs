@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_path_to_error::Segment;
 use serde_saphyr::budget::BudgetBreach;
-use serde_saphyr::{DefaultMessageFormatter, DuplicateKeyPolicy, Error, MessageFormatter, SerializeError};
+use serde_saphyr::{DefaultMessageFormatter, DuplicateKeyPolicy, Error, MessageFormatter, NonFiniteFloatPolicy, SerializeError};
 
 /// The lowest Jaro-Winkler similarity at which a name is suggested for a misspelled one.
 const MIN_SIMILARITY: f64 = 0.75;
@@ -59,7 +59,13 @@ pub(crate) fn parse(file: &str, text: &str) -> Result<Value, Problem> {
         max_anchors: usize::MAX,
         enforce_alias_anchor_ratio: false,
     };
-    let options = serde_saphyr::serde_yaml! { budget: budget, duplicate_keys: DuplicateKeyPolicy::Error, with_snippet: false };
+    let options = serde_saphyr::serde_yaml! {
+        budget: budget,
+        duplicate_keys: DuplicateKeyPolicy::Error,
+        // A JSON value would hold such a number as null.
+        non_finite_float_policy: NonFiniteFloatPolicy::Reject,
+        with_snippet: false,
+    };
     serde_saphyr::from_str_with_options(text, options).map_err(|e| of_syntax(file, text, &e))
 }
 
@@ -93,6 +99,8 @@ fn of_syntax(file: &str, text: &str, error: &Error) -> Problem {
             format!("aliases expand to more than a million values or {} MiB: use fewer of them", MAX_ALIAS_BYTES >> 20)
         }
         Error::MultipleDocuments { .. } => "the file has several YAML documents: remove the `---` between them".into(),
+        Error::NonFiniteFloat { value, .. } => format!("{value} is not a finite number: put it in quotes if it is a text"),
+        Error::UnknownAnchor { .. } => format!("{said}: put a text that begins with * in quotes"),
         _ => said.into_owned(),
     };
     Problem::at(file, (line, column), message)
@@ -202,6 +210,15 @@ mod tests {
     fn scalars_follow_yaml_1_2() {
         let read = parse("x.yaml", "[no, on, 0755, 1_000, 2026-01-01, 12:30, True, ~, 0x10, 1e3, '1']").unwrap();
         assert_eq!(read, serde_json::json!(["no", "on", "0755", "1_000", "2026-01-01", "12:30", true, null, 16, 1000.0, "1"]));
+    }
+
+    #[test]
+    fn texts_that_look_like_other_values_need_quotes() {
+        for value in ["731e902", "-1e999", ".inf", ".nan", "*/5 * * * *"] {
+            let problem = parse("x.yaml", &format!("a: {value}\n")).unwrap_err().to_string();
+            assert!(problem.starts_with("x.yaml:1:") && problem.contains("in quotes"), "{problem}");
+            assert_eq!(parse("x.yaml", &format!("a: '{value}'\n")).unwrap()["a"], value);
+        }
     }
 
     #[test]

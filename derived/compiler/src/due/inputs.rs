@@ -168,7 +168,7 @@ impl Inputs<'_> {
         }
         self.artifact.inputs.iter().find_map(|input| match self.state(&input.name) {
             Some(state) if !state.published && input.need != Need::Complete => Some(format!("{} has no version yet", input.name)),
-            None if input.derived => Some(format!("the definition of {} does not decode", input.name)),
+            None if input.derived => Some(format!("{0} cannot run: see `stele derived status {0}`", input.name)),
             None if self.facts.catalog.table(&input.name).is_none() => Some(format!("table {} does not exist", input.name)),
             None if captured::awaits_snapshot(self.facts.catalog, &input.name) => Some(format!("{} awaits its snapshot", input.name)),
             _ => None,

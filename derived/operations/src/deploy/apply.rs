@@ -7,7 +7,7 @@ use super::alterations::Alteration;
 use super::connectors::{ConnectorPlan, captured_schemas};
 use super::cost_estimate::estimate;
 use super::origins::{self, Declarations};
-use super::plan_view::SourceView;
+use super::plan_view::{SourceView, dropped_copies};
 use super::rights::DeployRights;
 use super::seeds::{self, SeedFinding};
 use super::source_freshness::FreshnessPlan;
@@ -299,6 +299,8 @@ async fn plan_once(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOption
     let variables_of = options.variables_of.as_ref().unwrap_or(&options.environment);
     let (caller, mut project) = (sql.caller().clone(), project(&options.files, variables_of));
     caller.require_in(Right::Deploy, &options.environment)?;
+    // Without its settings, the project has no name, and would be planned as another one.
+    project.variables().map_err(|problem| problem.to_error())?;
     let (deployed, tables) = (deployed(sql, &options.environment), raw_tables(cluster, &caller));
     let compiled = compile_with(sql, project.clone(), tables.clone(), deployed.clone()).await?;
     DeployRights { caller: &caller, catalog: &cluster.catalog() }.check_project(&compiled, &options.environment)?;
@@ -349,6 +351,7 @@ async fn plan_once(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOption
             plan.problems.extend(refusal.map(|e| Problem::in_file("", e.message)));
         }
         policy.warnings.extend(origins::check_readers(&mut plan, &compiled, &catalog, &options.environment, &caller));
+        policy.warnings.extend(dropped_copies(&plan, &catalog, &options.environment));
         plan.problems.extend(origins::collisions(&compiled, &catalog).into_iter().filter(|_| !options.adopt));
         let connectors = ConnectorPlan::of(&compiled, &catalog, &options.environment, options.prune, &caller)?;
         plan.problems.extend(policy.problems.iter().chain(&connectors.problems).cloned().chain(project.unknown_files()));

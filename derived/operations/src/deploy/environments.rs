@@ -132,7 +132,9 @@ pub async fn promote(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, envir
 /// Waits for these tables of an environment to have what has been sent. Refuses those that are not getting there, and those that are
 /// further behind than the table whose place they would take.
 async fn catch_up(runner: &Runner, tables: &[&str]) -> Result<()> {
-    let refuse = |t: &Arc<TableStatus>| Err(Error::refused(format!("table '{}' is {}: wait until it is fresh", t.table, t.state)));
+    let refuse = |t: &Arc<TableStatus>| {
+        Err(Error::refused(format!("table '{}' is {}: {}", t.table, t.state, t.broken.as_deref().unwrap_or("wait until it is fresh"))))
+    };
     // What was applied a moment ago is in no status yet, or there as it was before: nobody has computed it.
     let status = runner.current(CATCH_UP_TIMEOUT).await;
     let mut stale = status.tables.iter().filter(|t| t.state != TableState::Fresh && tables.contains(&t.table.as_str()));

@@ -3,10 +3,20 @@
 use super::connectors::ConnectorChange;
 use super::seeds::SeedFinding;
 use access_policy::{PolicyChange, Widening};
-use derived::deploy::plan::{Change, Entry, SourceChange};
+use derived::deploy::plan::{Change, Entry, Plan, SourceChange};
+use protocol::catalog::Catalog;
+use protocol::environment::name_in;
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
+
+/// A warning for each table that an environment loses, although the project still defines it.
+pub(super) fn dropped_copies(plan: &Plan, catalog: &Catalog, environment: &str) -> Vec<String> {
+    let kept = plan.entries.iter().filter(|entry| !environment.is_empty() && entry.change != Change::Removed);
+    let copies = kept.map(|entry| name_in(environment, &entry.name));
+    let dropped = copies.filter(|name| plan.remove.contains(name) && catalog.definition(name).is_some());
+    dropped.map(|name| format!("{name} is dropped with its rows, because the project defines it as production does")).collect()
+}
 
 /// The effect of an apply on one definition.
 #[derive(Clone, Debug, Serialize, ToSchema)]

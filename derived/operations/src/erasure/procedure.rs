@@ -185,7 +185,11 @@ impl<'a> Procedure<'a> {
             }
             self.cluster.wake(&[state.table]).await?;
             if polls == POLLS_BEFORE_NOTICE {
-                self.waiting_for(Some(format!("{name} to catch up: see `stele derived status {name}`"))).await?;
+                let remedy = match derived.artifact.timing.schedule {
+                    Some(_) => format!("it runs at its next tick, or at `stele derived backfill {name}`"),
+                    None => format!("see `stele derived status {name}`"),
+                };
+                self.waiting_for(Some(format!("{name} to catch up: {remedy}"))).await?;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

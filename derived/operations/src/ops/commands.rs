@@ -117,6 +117,9 @@ pub(crate) fn required(runner: Option<&Arc<Runner>>) -> Result<&Arc<Runner>> {
 
 async fn due_again(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, name: &str, order: RunCommand) -> Result<()> {
     let definition = find(cluster, name)?;
+    if let Some(notice) = Artifact::from_document(&definition.document).ok().and_then(|old| old.repair_notice(definition.environment())) {
+        return Err(Error::refused(format!("table '{name}' cannot run: {notice}")));
+    }
     if matches!(order, RunCommand::Backfill { unfreeze: false, .. } | RunCommand::Invalidate { .. })
         && let Some(why) = expired_results(&definition, &cluster.catalog())
     {

@@ -115,7 +115,7 @@ impl Cluster {
             let missed = is_missed.then(|| warnings::missed_cut(&catalog, table, sees));
             read.warnings.extend(warnings::incomplete(&catalog, table).or(missed).or_else(|| {
                 // A binding read has found an exact version, whatever has stopped since.
-                warnings::stopped(&catalog, table, sees).filter(|_| !options.is_binding() || table.kind != TableKind::Derived)
+                warnings::stopped_or_broken(&catalog, table, sees).filter(|_| !options.is_binding() || table.kind != TableKind::Derived)
             }));
         }
         if let Some(warning) = read.warnings.first().filter(|_| options.is_binding()) {

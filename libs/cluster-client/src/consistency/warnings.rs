@@ -4,7 +4,7 @@ use common::ids::Seq;
 use common::schema::{Table, TableKind};
 use protocol::catalog::Catalog;
 use protocol::catalog::cuts::Track;
-use protocol::catalog::table_state::TableState;
+use protocol::catalog::table_state::{self, TableState};
 use protocol::connectors::captured::{Behind, Owner, Versions};
 use protocol::environment::{NEXT, name_in};
 
@@ -18,7 +18,7 @@ pub fn read_warning(catalog: &Catalog, table: &Table, sees: Sees<'_>) -> Option<
     if table.kind != TableKind::Derived {
         Behind::of(catalog, &table.name)?;
     }
-    incomplete(catalog, table).or_else(|| stopped(catalog, table, sees)).or_else(|| missed_rows(catalog, table, sees))
+    incomplete(catalog, table).or_else(|| stopped_or_broken(catalog, table, sees)).or_else(|| missed_rows(catalog, table, sees))
 }
 
 /// Says so if a table or an ancestor has lifetime totals that fell behind the retention of their input.
@@ -64,6 +64,17 @@ pub(super) fn stopped(catalog: &Catalog, table: &Table, sees: Sees<'_>) -> Optio
             || TableState::of(catalog, definition.table).failures.iter().any(|failure| failure.is_current(definition, catalog));
         let state = if definition.paused { "is paused" } else { has_failed().then_some("has failed")? };
         Some(format!("'{name}' lacks changes, because {} {state}: see `stele derived status {name}`", subject(cause, table, sees)))
+    })
+}
+
+/// [`stopped`], or else says so if the definition of the table or of an ancestor cannot be run.
+pub(super) fn stopped_or_broken(catalog: &Catalog, table: &Table, sees: Sees<'_>) -> Option<String> {
+    stopped(catalog, table, sees).or_else(|| {
+        catalog.records_under(table_state::PREFIX).next()?;
+        let ancestors = catalog.cuts.lineage(&[table.id], &|_| true).into_iter().map(|node| node.table);
+        let broken = std::iter::once(table.id).chain(ancestors).find(|id| TableState::of(catalog, *id).broken_since.is_some())?;
+        let (name, cause) = (&table.name, subject(&catalog.table_by_id(broken)?.name, table, sees));
+        Some(format!("'{name}' lacks changes, because {cause} cannot run: see `stele derived status {name}`"))
     })
 }
 

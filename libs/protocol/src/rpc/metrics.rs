@@ -37,7 +37,7 @@ enum Traced {
 }
 
 /// The path of each method. The last entry stands for all unknown paths.
-const METHODS: [(&str, Shape, Traced); 36] = [
+const METHODS: [(&str, Shape, Traced); 35] = [
     ("/stele.v1.Tablets/Read", Shape::Stream, Traced::Always),
     ("/stele.v1.Tablets/Select", Shape::Stream, Traced::Always),
     ("/stele.v1.Tablets/WriteSamples", Shape::Unary, Traced::Always),

@@ -17,7 +17,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tonic::body::Body;
 use tonic::codegen::http::{HeaderValue, Request, Response, StatusCode, header};
 use tonic::transport::Server;
@@ -32,8 +31,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 pub struct ProbeServer {
     address: SocketAddr,
     /// Dropping it stops the server.
-    running: watch::Sender<()>,
-    task: JoinHandle<Result<(), tonic::transport::Error>>,
+    _running: watch::Sender<()>,
 }
 
 impl ProbeServer {
@@ -41,13 +39,6 @@ impl ProbeServer {
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.address
-    }
-
-    /// Stops the server. Returns once its port and all its connections are closed.
-    pub async fn shutdown(self) {
-        drop(self.running);
-        // The port is closed however the task has ended.
-        let _ = self.task.await;
     }
 }
 
@@ -60,8 +51,8 @@ pub async fn serve(listen: SocketAddr, readiness: SharedReadiness) -> Result<Pro
     let (running, stop) = watch::channel(());
     let signal = stopped(stop.clone());
     let incoming = listening.incoming.map(move |io| io.map(|io| Connection::wrap(io, stop.clone()))).boxed();
-    let task = tokio::spawn(Server::builder().accept_http1(true).serve_with_incoming_shutdown(Probes(readiness), incoming, signal));
-    Ok(ProbeServer { address: listening.address, running, task })
+    tokio::spawn(Server::builder().accept_http1(true).serve_with_incoming_shutdown(Probes(readiness), incoming, signal));
+    Ok(ProbeServer { address: listening.address, _running: running })
 }
 
 async fn stopped(mut stop: watch::Receiver<()>) {
@@ -233,7 +224,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn shutdown_closes_the_port_and_an_unresponsive_connection() {
+    async fn a_drop_closes_the_port_and_an_unresponsive_connection() {
         let server = start().await;
         let address = server.local_addr();
         // An HTTP/2 client that sends its preface and settings, and then answers no ping.
@@ -241,11 +232,13 @@ mod tests {
         silent.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();
         silent.read_u8().await.unwrap();
         let closed = async {
-            server.shutdown().await;
+            drop(server);
             // A reset is a close too.
             let _ = silent.read_to_end(&mut Vec::new()).await;
+            while TcpListener::bind(address).await.is_err() {
+                tokio::task::yield_now().await;
+            }
         };
         tokio::time::timeout(Duration::from_secs(60), closed).await.unwrap();
-        TcpListener::bind(address).await.unwrap();
     }
 }

@@ -30,9 +30,14 @@ impl PlanBuilder<'_> {
         if (is_scd2 && !is_rebuilt) || self.options.frozen == Some(Frozen::Drop) || !has_history(serving) {
             return None;
         }
-        let remedy = match entry.change {
-            Change::Changed | Change::Metadata if is_scd2 => "apply the change of its inputs first and wait until it serves",
-            _ => "keep its columns, key and strategy, or define the new table under another name",
+        // The author of an outdated definition has not asked for its new types.
+        let outdated = Artifact::from_document(&serving.document).ok().filter(Artifact::is_outdated);
+        let mut deployed = outdated.iter().flat_map(|old| &old.columns);
+        let retyped = deployed.find(|was| artifact.columns.iter().any(|is| is.name == was.name && is.ty != was.ty));
+        let remedy = match (retyped, entry.change) {
+            (Some(column), _) => format!("cast the column '{}' to its deployed type {}", column.name, column.ty),
+            (None, Change::Changed | Change::Metadata) if is_scd2 => "apply the change of its inputs first and wait until it serves".into(),
+            _ => "keep its columns, key and strategy, or define the new table under another name".into(),
         };
         Some(format!("this change would discard its scd2 history, which cannot be recomputed: {remedy}; --drop-frozen discards it"))
     }

@@ -39,6 +39,8 @@ async fn an_outdated_table_keeps_its_rows_until_an_apply() {
     assert!(entry.repair.as_ref().is_some_and(|notice| notice.contains("it rounds") && notice.contains("`stele derived apply`")));
     assert_eq!((entry.change, &status.repair, &status.broken), (Change::Changed, &entry.repair, &entry.repair));
     assert!(api::audit(&world.cluster, &world.sql, "test.t").await.unwrap_err().message.contains("it rounds"));
+    let backfill = api::backfill(&world.cluster, None, "test.t", None, api::BackfillOptions::default()).await;
+    assert!(backfill.unwrap_err().message.contains("it rounds"));
     assert_eq!(world.rows("select n from test.t").await, ["7"]);
     world.apply(&[("t.yaml", yaml)]).await;
     world.fresh().await;
@@ -67,4 +69,31 @@ async fn an_apply_moves_overlapping_versions_apart() {
     let versions = world.rows("select valid_from, valid_to from test.t").await.join(", ").replace("2026-01-01T", "");
     assert_eq!(versions, "01:00:00 | 05:00:00, 05:00:00 | 05:00:00.000001, 05:00:00.000001 | ");
     assert_eq!(api::verify(&world.cluster, "test.t", api::Repair::No).await.unwrap().state, api::VerifyState::Sound);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_cast_that_keeps_a_history_is_named() {
+    let world = World::new().await;
+    let yaml = |x: &str| format!("name: test.t\nstrategy: {{scd2: {{key: [id]}}}}\nsql: select id, {x} as x from raw.events\n");
+    world.put(&[("u".into(), 1, 1, 7)]).await;
+    deploy(&world, &yaml("n * 1.5::float8"), |_| {}).await;
+    world.fresh().await;
+    deploy(&world, &yaml("n * 1.5::float8"), |old| (old.sql_version, old.difference) = (1, Some("it rounds".into()))).await;
+    let refusal = api::apply(&world.cluster, &world.sql, &options(&yaml("n * 1.5"))).await.unwrap_err().message;
+    assert!(refusal.contains("cast the column 'x' to its deployed type float64"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_plan_stops_at_wrong_settings_and_names_the_copies_that_it_drops() {
+    let world = World::new().await;
+    let yaml = |n: &str| format!("name: test.t\nkey: {{unique: [id]}}\nsql: select id, {n} as n from raw.events\n");
+    let mut wrong = options(&yaml("n"));
+    wrong.files.insert("stele.yaml".into(), "name: two\nsql_version: 1\n".into());
+    assert!(api::show_plan(&world.cluster, &world.sql, &wrong).await.unwrap_err().message.starts_with("stele.yaml"));
+
+    world.apply(&[("t.yaml", &yaml("n"))]).await;
+    let in_dev = |n: &str| ApplyOptions { environment: "dev".into(), ..options(&yaml(n)) };
+    api::apply(&world.cluster, &world.sql, &in_dev("n + 1")).await.unwrap();
+    let warnings = api::show_plan(&world.cluster, &world.sql, &in_dev("n")).await.unwrap().warnings;
+    assert_eq!(warnings, ["test__dev.t is dropped with its rows, because the project defines it as production does"]);
 }
