@@ -164,6 +164,7 @@ def test_single_sign_on_returns_to_the_route_and_checks_the_state(binary, tmp_pa
 
 
 @pytest.mark.parametrize("secret", [None, "the-secret"])
+@pytest.mark.long
 def test_single_sign_on_works_with_a_refused_scope_and_a_token_endpoint_on_another_host(binary, tmp_path, visit, secret):
     (tmp_path / "secret").write_text(secret or "")
     options = [f"--oidc-client-secret-file={tmp_path}/secret", "--oidc-scopes=email,api,offline_access"] if secret else []

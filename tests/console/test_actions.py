@@ -9,7 +9,7 @@ from playwright.sync_api import expect
 from scenario import MARKUP, Dialog, button, expect_text_only, link, run_command
 
 
-@pytest.fixture(params=["button", "command"])
+@pytest.fixture(params=["button", pytest.param("command", marks=pytest.mark.long)])
 def act(request, binary, rest):
     """Performs an action, and waits until its procedure is done."""
 
@@ -75,6 +75,7 @@ def test_flush_and_compact(console, rest, table, act):
     wait_for_runs(rest, table, [1, 1])
 
 
+@pytest.mark.short
 def test_protect_and_unprotect(console, rest, table, act):
     for name, expected in [("Protect", True), ("Unprotect", False)]:
         console.open(f"tables/{table}")
@@ -98,6 +99,7 @@ def test_snapshot_clone_back_up_restore_and_drop(console, rest, table, act, tmp_
     wait_for("the drop", lambda: not listed(rest, "snapshots", table))
 
 
+@pytest.mark.long
 def test_snapshot_clone_and_back_up_a_table_by_name(console, rest, table, act, tmp_path):
     header = console.page.locator(".page-header")
     console.open("procedures")

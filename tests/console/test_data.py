@@ -91,7 +91,7 @@ def test_stop_ends_the_query_on_the_server(console, rest):
     wait_for("the query to end", lambda: not running(rest))
 
 
-@pytest.mark.parametrize("way", ["button", "command"])
+@pytest.mark.parametrize("way", ["button", pytest.param("command", marks=pytest.mark.long)])
 def test_a_query_is_cancelled_from_the_console_of_a_master(cluster, console, visit, binary, way):
     console.tolerate(409, "/v1/sql")
     run(console, ENDLESS_QUERY)

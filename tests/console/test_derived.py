@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from harness.rest import wait_for
 from playwright.sync_api import expect
 from scenario import Dialog, button, expect_text_only, link, project, run_command, state
@@ -117,6 +118,7 @@ def test_a_window_is_backfilled(console, rest, binary):
     wait_for("the command's backfill", lambda: backfills(rest) > before)
 
 
+@pytest.mark.long
 def test_a_run_is_cancelled_and_the_readers_of_its_backfill_are_released(console, rest):
     page = console.page
     rest.ingest("raw.numbers", ({"n": n, "v": n} for n in range(1000)))

@@ -44,6 +44,7 @@ def test_a_paused_tablet_server_shows_its_age_and_the_others_stay_current(cluste
         paused.kill()
 
 
+@pytest.mark.long
 def test_every_page_shows_while_a_tablet_splits_and_its_server_dies(cluster, console, table):
     rest = cluster.rest
     for part in ("/v1/changes", "/runs", "/rows"):
@@ -90,6 +91,7 @@ def test_a_page_keeps_its_data_with_their_age_while_its_server_is_down(cluster, 
     expect(banner).to_have_count(0)
 
 
+@pytest.mark.long
 def test_a_master_works_without_gateways_and_cluster_pages_call_no_tablet_server(cluster, visit, table):
     def calls():
         return sum(server.rest.metric("stele_rpc_requests_total") for server in cluster.servers)

@@ -26,7 +26,7 @@ def tab_to(page, target):
     pytest.fail(f"Tab does not reach {target}")
 
 
-@pytest.mark.parametrize("role", ["gateway", "leader", "follower"])
+@pytest.mark.parametrize("role", ["gateway", pytest.param("leader", marks=pytest.mark.long), "follower"])
 def test_every_page_shows_at_1024_px_in_light_and_dark(cluster, visit, role):
     console = visit(cluster.gateway if role == "gateway" else getattr(cluster, role)(), width=1024)
     for view in VIEWS if role == "gateway" else MASTER_VIEWS:

@@ -9,7 +9,7 @@ LONG = os.environ.get("STELE_TEST_LONG") == "1"
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "long: runs only with STELE_TEST_LONG=1, as in .ci/long")
-    config.addinivalue_line("markers", "short: always runs, although its module is marked long")
+    config.addinivalue_line("markers", "short: always runs, although its module or a parameter is marked long")
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

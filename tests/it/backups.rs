@@ -178,6 +178,7 @@ fn ended(http: &Http) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn copies_go_on_when_masters_and_servers_are_killed_in_their_middle() {
     cpu::heavy();
     let mut cluster = Many::start(3, 3);

@@ -7,6 +7,7 @@
 use super::ClusterState;
 
 pub(crate) const UNDO: &str = "features/undo";
+/// The record from which lineage is recorded.
 pub const LINEAGE: &str = "features/lineage";
 pub(crate) const SSTABLE_V5: &str = "features/sstable-v5";
 

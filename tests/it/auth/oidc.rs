@@ -28,6 +28,7 @@ fn renew(cluster: &Secured) -> String {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn a_device_login_survives_the_rotation_of_the_providers_keys() {
     let Some(provider) = Provider::start("a_device_login_survives_the_rotation_of_the_providers_keys") else { return };
     let cluster = start(&provider);

@@ -18,6 +18,7 @@ fn rows(out: &str) -> (u64, u64) {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn the_game_is_played_and_a_second_demo_doubles_nothing() {
     cpu::heavy();
     let dir = tempfile::tempdir().unwrap();

@@ -170,6 +170,7 @@ fn round(cluster: &mut Many, victim: Victim, n: u64, tablets: u64, (fill, times)
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn kills_lose_nothing_and_no_read_is_wrong() {
     cpu::heavy();
     let (rounds, tablets, fill) = (number("STELE_KILL_ROUNDS", 3), number("STELE_KILL_TABLETS", 12), Fill::wanted());

@@ -71,6 +71,7 @@ fn tablets_are_moved_split_merged_and_drained_under_writers() {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn procedures_survive_the_loss_of_servers_and_of_the_leading_master() {
     let mut cluster = Many::start(3, 3);
     let (http, url) = (cluster.http(), cluster.url());

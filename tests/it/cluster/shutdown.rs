@@ -131,6 +131,7 @@ fn a_second_signal_ends_at_once() {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn a_tablet_server_ends_while_its_store_does_not_answer() {
     cpu::heavy();
     let Some(server) = Ministack::start("a_tablet_server_ends_while_its_store_does_not_answer") else { return };

@@ -55,6 +55,7 @@ fn walker(url: &str, seed: u64, progress: &Progress) -> usize {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn every_ring_is_whole_whatever_happens_to_the_cluster() {
     cpu::heavy();
     let (least, seed) = (faults::seconds(0), faults::seed());

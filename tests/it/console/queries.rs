@@ -145,6 +145,7 @@ fn a_query_is_cancelled_through_a_master_or_another_gateway_and_is_listed_withou
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn a_gateway_reports_its_latencies_and_is_shown_as_dead_after_a_kill() {
     let mut cluster = Cluster::three();
     let (http, master) = (cluster.http(), client_of(&cluster.address(Role::Master)));

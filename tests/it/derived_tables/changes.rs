@@ -166,6 +166,7 @@ fn a_sample_is_completed_when_it_is_promoted() {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn a_reader_that_rests_between_repairs_does_not_hold_up_a_promotion() {
     let project = Project::served();
     let head = DAILY.replace("app.daily", "app.copy");
@@ -398,6 +399,7 @@ fn a_changed_seed_is_tried_beside_production() {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn a_pull_request_is_built_beside_production_compared_and_followed() {
     let project = Project::served();
     assert_eq!(project.derived(&["ci", "--out", "same.md"]).code, Some(0));

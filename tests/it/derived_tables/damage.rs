@@ -60,6 +60,7 @@ fn a_lost_object_is_found_by_verify_although_its_rows_are_cached() {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn a_table_that_gets_a_column_takes_no_damage_along() {
     let mut project = Project::served();
     project.flushed().iter().for_each(|path| std::fs::remove_file(path).unwrap());

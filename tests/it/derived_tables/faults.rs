@@ -127,6 +127,7 @@ impl ManyTables {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn whatever_is_wrong_with_one_table_others_are_applied_and_run() {
     cpu::heavy();
     let mut all = ManyTables::new();
@@ -235,6 +236,7 @@ fn a_run_whose_process_is_killed_fails_alone() {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn endless_first_builds_keep_no_other_table_waiting() {
     crate::support::cpu::heavy();
     let project = Project::served();

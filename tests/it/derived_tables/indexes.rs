@@ -127,6 +127,7 @@ fn joins_share_an_automatic_index_on_their_large_input() {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn a_restored_cluster_builds_its_indexes_again() {
     let mut project = Project::served();
     project.run(&["table", "index", "add", "raw.events", "cents", "--wait"]).ok();

@@ -73,6 +73,7 @@ fn without_pod_runners_the_gateway_runs_the_table_and_says_so() {
 
 /// The pod's table reads a gateway's table and is read by one, so each process follows the runs of the other.
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn a_pod_between_two_gateway_tables_keeps_up_under_steady_ingest() {
     cpu::heavy();
     let pods = PodProject::new();
@@ -125,6 +126,7 @@ fn a_run_that_fails_in_its_pod_shows_at_the_gateway_until_it_is_fixed() {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn the_state_of_a_pod_shows_in_the_status_and_blocks_no_reader() {
     let (pods, runtime) = (PodProject::new(), tokio::runtime::Runtime::new().unwrap());
     let api = runtime.block_on(MockApi::start());

@@ -25,6 +25,7 @@ impl Project {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn tables_keep_up_and_are_waited_for_and_promoted_while_rows_keep_coming() {
     cpu::heavy();
     let project = Project::served();

@@ -48,6 +48,7 @@ impl Project {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn a_shorter_gc_rule_is_rolled_back_until_an_operator_compacts() {
     let project = Project::with_aged_rows();
     project.shorten();

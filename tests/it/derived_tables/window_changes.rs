@@ -33,6 +33,7 @@ fn expire_events(project: &Project, seconds: u32) {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn a_table_with_other_windows_is_promoted_under_an_old_watermark() {
     let project = Project::served();
     project.write("last.csv", "user_id,at,cents\nu1,2026-01-06T08:00:00Z,0\n");
@@ -189,6 +190,7 @@ fn a_longer_retention_leaves_published_windows_frozen_until_they_are_unfrozen() 
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn windows_stay_frozen_through_rebuilds_after_a_longer_retention() {
     let project = serving(DAILY);
     lose_events(&project);
@@ -201,6 +203,7 @@ fn windows_stay_frozen_through_rebuilds_after_a_longer_retention() {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn a_reader_that_returns_after_a_longer_retention_keeps_its_frozen_rows() {
     let project = serving(DAILY);
     expire_events(&project, 864_000);
@@ -233,6 +236,7 @@ fn a_backup_from_before_a_temporary_retention_keeps_the_results_of_expired_rows(
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn a_materialized_view_keeps_its_frozen_rows_when_a_column_of_its_input_is_renamed() {
     let project = Project::served();
     let write = |sql: &str| project.run(&["sql", "--write", sql]);
@@ -268,6 +272,7 @@ fn a_reader_keeps_its_frozen_rows_when_its_input_is_replaced_by_one_that_keeps_m
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn a_retention_that_is_taken_back_in_its_grace_period_freezes_nothing() {
     let project = serving(DAILY);
     expire_events(&project, 864_000);
@@ -295,6 +300,7 @@ fn a_later_start_warns_of_the_earlier_rows_or_drops_them() {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn a_backfill_does_not_wait_for_the_open_window_of_a_table_that_was_eager() {
     let project = serving(EAGER);
     define(&project, "a", DAILY, "");

@@ -71,6 +71,7 @@ fn a_retry_after_a_killed_worker_reads_the_same_versions_through_splits_and_move
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn a_query_gives_up_a_frozen_worker_and_reads_its_tablets_elsewhere() {
     let tables = Fixture::start();
     let (expected, mut frozen) = (tables.http.sql(&hinted(0, GROUPS)), 0);

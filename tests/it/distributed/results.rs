@@ -89,6 +89,7 @@ fn groups_sorts_limits_and_windows_combine_in_any_order() {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn subqueries_in_other_stages_are_waited_for() {
     let tables = Fixture::start();
     for sql in [

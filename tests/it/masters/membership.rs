@@ -22,6 +22,7 @@ fn a_full_restart_keeps_the_membership() {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn repeated_wipes_of_the_leader_leave_three_voters() {
     let mut set = StatefulSet::ready(3);
     let gateway = set.gateway();

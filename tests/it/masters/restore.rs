@@ -146,6 +146,7 @@ fn a_cluster_is_born_once_and_only_when_somebody_says_so() {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn a_group_that_another_one_has_gone_on_from_ends() {
     let mut cluster = Many::start(1, 1);
     let http = cluster.http();

@@ -108,6 +108,7 @@ fn a_drained_tablet_server_with_a_wal_on_disk_can_leave() {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn a_stopped_server_is_not_drained_until_it_has_replayed_its_wal_on_disk() {
     let set = StatefulSet::ready(1);
     let (mut stopped, gateway) = (set.tablet_server(0, "disk"), set.gateway());

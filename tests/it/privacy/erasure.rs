@@ -247,6 +247,7 @@ fn no_file_has_the_marker_after_a_kill_during_the_purge() {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn no_file_has_the_marker_after_a_kill_during_the_deletes_with_an_object_wal() {
     assert_purged_after_a_kill(&["--disk-cache-bytes", "67108864", "--log", "object"], |erasure| erasure["started"] == true);
 }

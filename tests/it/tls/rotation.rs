@@ -42,6 +42,7 @@ fn change(processes: &[Http], series: &str, edit: impl FnOnce()) {
 }
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn certificates_and_their_ca_are_replaced_under_load() {
     cpu::heavy();
     let (mut cluster, next) = (SecureCluster::start(3, 2), Certificates::create());

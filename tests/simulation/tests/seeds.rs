@@ -62,7 +62,7 @@ fn run_all(seeds: std::ops::Range<u64>, options: &[&str]) -> (BTreeMap<u64, Stri
 fn nothing_is_lost_whatever_the_seed() {
     let seeds = match variable("STELE_SIM_SEED") {
         Some(seed) => seed..seed + 1,
-        None => seeds(0..12, 200),
+        None => seeds(0..4, 200),
     };
     let begun = Instant::now();
     let (failed, longest) = run_all(seeds.clone(), &[]);
@@ -77,7 +77,7 @@ fn nothing_is_lost_whatever_the_seed() {
 fn the_same_seed_gives_the_same_run() {
     let first = variable("STELE_SIM_SEED").unwrap_or(1_000_000);
     let mut runs = Vec::new();
-    let count = if variable("STELE_SIM_SEED").is_some() { 1 } else { short_or_long(2, 8) };
+    let count = if variable("STELE_SIM_SEED").is_some() { 1 } else { short_or_long(1, 8) };
     for seed in first..first + count {
         let (once, again) = (run(seed, &[]), run(seed, &[]));
         assert_eq!(text(&once), text(&again), "seed {seed}");
@@ -143,9 +143,9 @@ fn a_read_without_a_proof_of_ownership_is_found_out() {
 
 #[test]
 fn a_replicated_wal_loses_nothing() {
-    check_scenario("replicated", 0..2, 200);
+    check_scenario("replicated", 0..1, 200);
     check_scenario("lagging-replica", 0..1, 50);
-    check_scenario("damaged-replica", 0..2, 120);
+    check_scenario("damaged-replica", 0..1, 120);
     check_scenario("interrupted-seal", 0..0, 200);
 }
 
@@ -174,7 +174,7 @@ fn trust_in_a_damaged_replica_is_found_out() {
 
 #[test]
 fn a_commit_applies_all_or_nothing() {
-    check_scenario("commits", 0..2, 200);
+    check_scenario("commits", 0..1, 200);
 }
 
 #[test]

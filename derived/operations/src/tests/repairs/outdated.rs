@@ -74,7 +74,7 @@ async fn an_apply_moves_overlapping_versions_apart() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_cast_that_keeps_a_history_is_named() {
     let world = World::new().await;
-    let yaml = |x: &str| format!("name: test.t\nstrategy: {{scd2: {{key: [id]}}}}\nsql: select id, {x} as x from raw.events\n");
+    let yaml = |x: &str| format!("name: test.t\nstrategy: {{scd2: {{key: [id], check: [x]}}}}\nsql: select id, {x} as x from raw.events\n");
     world.put(&[("u".into(), 1, 1, 7)]).await;
     deploy(&world, &yaml("n * 1.5::float8"), |_| {}).await;
     world.fresh().await;
