@@ -95,6 +95,7 @@ def test_a_new_token_shows_a_user_only_their_rows_until_it_is_revoked(server, vi
     expect(admin.card("Row policies")).to_contain_text("region = 'eu'")
 
 
+@pytest.mark.long
 def test_rotation_and_quotas_work_by_button_and_by_command(server, visit, binary):
     console = log_in(visit(server), ADMIN_TOKEN, "access")
     dialog = Dialog(button(console.page, "Create token"), principal="loader")

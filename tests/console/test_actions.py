@@ -61,6 +61,7 @@ def test_split_merge_and_move(console, rest, table, act):
     wait_for_rows(rest, table)
 
 
+@pytest.mark.long
 def test_flush_and_compact(console, rest, table, act):
     header = console.page.locator(".page-header")
     act(tablet_button(console, rest, table, 0, "Flush"))

@@ -74,6 +74,7 @@ def test_the_overview_leads_to_an_error_and_to_a_dead_letter(shop, visit):
     expect(console.card("Result")).to_contain_text("free")
 
 
+@pytest.mark.long
 def test_a_master_draws_connectors_with_their_lag(shop, visit):
     console = visit(shop.follower())
     page, panel = console.page, console.page.get_by_label("Selected table")
@@ -108,6 +109,7 @@ def test_an_export_is_paused_resumed_and_copied_again(shop, visit, binary):
     expect(page.locator(".stat", has_text="Snapshots").locator("strong")).to_have_text(str(snapshots + 1))
 
 
+@pytest.mark.long
 def test_the_graph_follows_a_removal_and_an_apply(shop, visit, database):
     console = visit(shop.gateway)
     console.open("derived?view=list&order=name&search=export/")

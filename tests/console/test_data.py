@@ -63,6 +63,7 @@ def test_explain_shows_the_plan(console):
     expect(console.card("Plan")).to_contain_text("raw.events")
 
 
+@pytest.mark.long
 def test_a_large_result_is_cut_and_paged(console):
     run(console, "select value, repeat('x', 1000) as padding from range(1000000000)")
     expect(console.card("Result")).to_contain_text("cut off at the size limit")
@@ -123,6 +124,7 @@ def test_rows_are_read_by_key_and_time_range_as_the_command_does(console, binary
     expect(rows).to_have_count(9)
 
 
+@pytest.mark.long
 def test_rows_are_paged(console, rest, table):
     rest.ingest(table, ({"user_id": 7, "n": n, "v": "x"} for n in range(130)))
     console.open(f"data?tab=rows&table={table}&key.user_id=7")

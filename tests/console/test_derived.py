@@ -46,6 +46,7 @@ def test_the_graph_is_searched_selected_and_filtered(console):
     expect(names(console)).to_have_text(["app.failing"])
 
 
+@pytest.mark.long
 def test_the_graph_is_painted_by_theme_and_lag_and_a_click_selects_a_table(console):
     page = console.page
     console.open("derived?select=app.totals", ".dag-canvas canvas")

@@ -28,6 +28,7 @@ def owner(cluster, tablet):
     return next(server for server in cluster.servers if server.address == address)
 
 
+@pytest.mark.long
 def test_a_paused_tablet_server_shows_its_age_and_the_others_stay_current(cluster, console):
     paused, other = cluster.servers
     console.open("servers")
@@ -64,6 +65,7 @@ def test_every_page_shows_while_a_tablet_splits_and_its_server_dies(cluster, con
     assert [server.is_running() for server in cluster.servers].count(True) == 1
 
 
+@pytest.mark.long
 def test_without_tablet_servers_a_procedure_waits_and_is_cancelled(cluster, visit, table):
     console = visit(cluster.leader())
     for server in cluster.servers:
@@ -117,6 +119,7 @@ def test_a_master_works_without_gateways_and_cluster_pages_call_no_tablet_server
     assert master.rest.ended(Dialog(button(console.page.locator(".page-header"), "Snapshot")).confirm())["step"] == "done"
 
 
+@pytest.mark.long
 def test_the_heat_map_survives_a_leader_change(cluster, visit):
     def age_of_the_load():
         history = cluster.rest.get("/v1/admin/history?window=15m")

@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from harness.data import BIG
 from harness.rest import wait_for
 from playwright.sync_api import expect
@@ -43,6 +44,7 @@ def test_a_hot_user_is_bright_and_named(console):
     expect(page).not_to_have_url(re.compile("start="))
 
 
+@pytest.mark.long
 def test_the_metric_selects_the_traffic(console):
     console.open(f"heatmap?table={HOT}&window=15m", ".heat canvas")
     console.page.get_by_label("Metric").select_option("written_bytes")
@@ -51,6 +53,7 @@ def test_the_metric_selects_the_traffic(console):
     expect(console.card("Traffic by key range")).to_contain_text("No traffic in this time")
 
 
+@pytest.mark.long
 def test_the_keyboard_inspects_cells_and_zooms_into_a_table(console):
     page = console.page
     console.open("heatmap?window=15m", ".heat canvas")
@@ -78,6 +81,7 @@ def test_markup_in_a_hot_key_stays_text(console):
     expect(dialog.locator("img, b")).to_have_count(0)
 
 
+@pytest.mark.long
 def test_a_dropped_hot_table_leaves_the_map(console, rest):
     console.open("heatmap?window=15m")
     expect(console.row("Hottest keys", HOT_DROPPED).first).to_be_visible()

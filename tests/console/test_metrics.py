@@ -60,6 +60,7 @@ def test_a_gateway_shows_cardinality_and_runs_promql(rest, console):
     expect(box.get_by_role("alert")).to_contain_text("no_such_function")
 
 
+@pytest.mark.long
 def test_a_master_shows_only_the_settings(cluster, visit):
     master = cluster.leader()
     wait_for("the table", lambda: master.rest.get(f"/v1/tables/{TABLE}"))

@@ -26,7 +26,7 @@ def tab_to(page, target):
     pytest.fail(f"Tab does not reach {target}")
 
 
-@pytest.mark.parametrize("role", ["gateway", pytest.param("leader", marks=pytest.mark.long), "follower"])
+@pytest.mark.parametrize("role", ["gateway", *(pytest.param(role, marks=pytest.mark.long) for role in ("leader", "follower"))])
 def test_every_page_shows_at_1024_px_in_light_and_dark(cluster, visit, role):
     console = visit(cluster.gateway if role == "gateway" else getattr(cluster, role)(), width=1024)
     for view in VIEWS if role == "gateway" else MASTER_VIEWS:
@@ -57,6 +57,7 @@ def test_the_policy_blocks_markup_and_the_harness_notices(console):
     console.problems.clear()
 
 
+@pytest.mark.long
 def test_the_chosen_theme_overrides_the_system_and_is_kept(console):
     console.open("")
     console.page.get_by_label("Theme").select_option("dark")
@@ -105,6 +106,7 @@ def test_a_page_updates_by_itself_and_keeps_the_focus(console, rest):
     expect(search).to_be_focused()
 
 
+@pytest.mark.long
 def test_links_carry_the_state_and_the_back_button_restores_it(console):
     page = console.page
     console.open("tables?kind=derived&search=app.t")
@@ -121,6 +123,7 @@ def test_links_carry_the_state_and_the_back_button_restores_it(console):
     expect(page).to_have_title("app.totals · Tables · Stele")
 
 
+@pytest.mark.long
 def test_unknown_pages_and_tables_say_so(console):
     console.tolerate(404, "raw.none")
     console.open("nowhere", ".empty")
@@ -130,6 +133,7 @@ def test_unknown_pages_and_tables_say_so(console):
     console.open("derived/raw.none", "[role=alert]")
 
 
+@pytest.mark.long
 def test_a_master_refers_to_gateways_for_data(cluster, visit):
     console = visit(cluster.leader())
     for tab in ("sql", "rows"):
@@ -137,6 +141,7 @@ def test_a_master_refers_to_gateways_for_data(cluster, visit):
         expect(console.card("Data")).to_contain_text("This view needs a gateway")
 
 
+@pytest.mark.long
 def test_an_action_needs_only_the_keyboard(console, rest, table):
     page = console.page
     console.open("")

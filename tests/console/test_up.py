@@ -1,14 +1,12 @@
 """The console of `stele up`: empty, and with many tables."""
 
-import os
-
 import pytest
 from harness import data, processes
 from harness.browser import views
 from playwright.sync_api import expect
 from scenario import button, link
 
-SIZE = 1000 if os.environ.get("STELE_TEST_LONG") == "1" else 20
+SIZE = 1000
 
 
 @pytest.fixture
@@ -17,6 +15,7 @@ def up(binary, tmp_path):
         yield process
 
 
+@pytest.mark.long
 def test_empty_pages_say_what_to_do_next(up, visit):
     console = visit(up)
     for route, advice in {
@@ -35,6 +34,7 @@ def test_empty_pages_say_what_to_do_next(up, visit):
         expect(console.page.locator("main")).to_contain_text(advice)
 
 
+@pytest.mark.long
 def test_large_graphs_and_lists_show_with_the_requests_of_small_ones(up, visit):
     console, rest = visit(up), up.rest
 

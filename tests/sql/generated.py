@@ -35,7 +35,7 @@ class Databases:
             schema.create(seed, dataset, layout, self.postgres, self.stele, self.gateway.rest)
 
     def queries(
-        self, seed: int, numbers: Iterable[int], every_layout: bool = False, size: int | None = None
+        self, seed: int, numbers: Iterable[int], layouts: Iterable[str], size: int | None = None
     ) -> Iterator[tuple[str, str, str]]:
         """Yields each query, its outcome and the details. The layouts take turns, unless `every_layout` is set."""
         datasets = list(schema.LAYOUTS)
@@ -47,7 +47,7 @@ class Databases:
     def listed(self, file: Path, every_layout: bool = False) -> Iterator[tuple[str, str, str]]:
         """As `queries`, for a file with one query per line. Its table names have no dataset."""
         queries = [line for line in file.read_text().splitlines() if line and not line.startswith("--")]
-        for dataset in schema.LAYOUTS if every_layout else ["plain"]:
+        for dataset in layouts:
             for connection in (self.postgres, self.stele):
                 connection.must(f"set search_path = {dataset}")
             yield from ((f"{dataset}: {sql}", *self.compare(sql, is_sorted(sql))) for sql in queries)
@@ -93,7 +93,7 @@ def main() -> int:
         else:
             both.load(seed)
             results = (
-                both.listed(options.file, options.every_layout)
+                both.listed(options.file, schema.LAYOUTS if options.every_layout else ["plain"])
                 if options.file
                 else both.queries(seed, numbers, options.every_layout, options.size)
             )

@@ -10,6 +10,7 @@ from dataclasses import replace
 import psycopg
 import pytest
 from harness import derived, processes, transfers
+from harness.forms import LONG
 from harness.rest import RestError, wait_for
 from harness.server import environment
 from harness.transfers import (
@@ -70,7 +71,7 @@ def always_zero(bank, gateways, rate=200):
 def test_every_version_is_zero_under_a_stream(server, groups, options):
     bank = Bank(server.rest, [DIAMOND, *groups], options=options)
     with always_zero(bank, [server.rest]) as advance:
-        end = time.monotonic() + 8
+        end = time.monotonic() + (8 if LONG else 3)
         while time.monotonic() < end:
             advance()
     assert server.rest.sql("select count(*) from system.runs where cut_time is null or mixed_with::text <> '[]'") == [[0]]
@@ -115,7 +116,7 @@ def test_siblings_are_read_at_one_cut(server):
     keys = [{"account": account} for account in range(transfers.ACCOUNTS)]
     strict = replace(server.rest, headers=(("stele-cut", "strict"),))
     with bank.streaming(200), connect(server, notices) as sql:
-        for _ in range(10):
+        for _ in range(10 if LONG else 3):
             # A machine that stalls for seconds gets the newest versions, with a warning.
             notices.clear()
             assert value(sql, BOTH) == 0 or notices

@@ -10,6 +10,7 @@ from regress import DOCUMENTED
 from regress_record import statements
 from relational.outcomes import Tally, judge
 from relational.queries import Queries
+from relational.schema import LAYOUTS
 from wire import DOUBLE, NUMERIC, Rejection, Rows
 
 HERE = Path(__file__).resolve().parent
@@ -47,8 +48,9 @@ def test_generated_queries_have_the_rows_of_postgresql(both):
     check(both.queries(SEED, range(80 * SCALE)), 0.9)
 
 
-def test_no_answer_depends_on_the_layout(both):
-    check(both.listed(REGRESSIONS, every_layout=True), 1)
+@pytest.mark.parametrize("layout", [name if name in ("plain", "split") else pytest.param(name, marks=pytest.mark.long) for name in LAYOUTS])
+def test_no_answer_depends_on_the_layout(both, layout):
+    check(both.listed(REGRESSIONS, [layout]), 1)
 
 
 def test_derived_tables_follow_their_inputs(both):

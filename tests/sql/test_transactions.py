@@ -425,6 +425,7 @@ def transfers(gateways):
             finished.result()
 
 
+@pytest.mark.long
 def test_the_sum_holds_in_every_read_view_version_and_backup(cluster, sql, tmp_path):
     def check_backup():
         location, dataset = (tmp_path / "backups").as_uri(), f"restored{len(faults)}"

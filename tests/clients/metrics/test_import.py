@@ -236,6 +236,7 @@ def test_a_wrong_source_gets_advice(stele, run, tmp_path):
         assert "--source-token-file" in run(metrics, url, status=1)
 
 
+@pytest.mark.long
 def test_an_interrupted_import_resumes_without_a_gap(stele, run):
     source, metrics = (
         Metrics.create(stele, "imported.source"),

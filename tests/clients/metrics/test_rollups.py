@@ -181,6 +181,7 @@ def test_a_run_after_empty_hours_still_has_the_tablets_roll_up(stele):
     assert wait_for("the run's record", lambda: stele.rest.sql(runs))[0][0] < 8 * len(data["a"])
 
 
+@pytest.mark.long
 def test_large_runs_overwrite_each_other_and_reach_their_readers(stele):
     """Tablets stage runs of this size as series pages."""
     table = "rollups.wide"

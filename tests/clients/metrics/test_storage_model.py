@@ -159,6 +159,7 @@ def test_one_process_with_the_wal_on_disk(binary: str, tmp_path: Path, seed: int
 
 
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.long
 def test_failover_with_the_wal_in_the_object_store(cluster: servers.Cluster, seed: int) -> None:
     table = f"model.failover{seed}"
 
