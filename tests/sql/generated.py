@@ -44,7 +44,7 @@ class Databases:
                 query = Queries(seed, number, dataset, size).statement()
                 yield f"{number}: {query.sql(dataset)}", *self.compare(query.sql(dataset), query.is_sorted)
 
-    def listed(self, file: Path, every_layout: bool = False) -> Iterator[tuple[str, str, str]]:
+    def listed(self, file: Path, layouts: Iterable[str]) -> Iterator[tuple[str, str, str]]:
         """As `queries`, for a file with one query per line. Its table names have no dataset."""
         queries = [line for line in file.read_text().splitlines() if line and not line.startswith("--")]
         for dataset in layouts:
