@@ -35,7 +35,7 @@ class Databases:
             schema.create(seed, dataset, layout, self.postgres, self.stele, self.gateway.rest)
 
     def queries(
-        self, seed: int, numbers: Iterable[int], layouts: Iterable[str], size: int | None = None
+        self, seed: int, numbers: Iterable[int], every_layout: bool = False, size: int | None = None
     ) -> Iterator[tuple[str, str, str]]:
         """Yields each query, its outcome and the details. The layouts take turns, unless `every_layout` is set."""
         datasets = list(schema.LAYOUTS)
