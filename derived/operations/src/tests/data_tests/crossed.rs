@@ -166,7 +166,7 @@ fn seed() -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_is_blocked_exactly_while_its_test_fails() {
-    break_and_repair(World::new().await, seed(), size(vec![Fault::Null, Fault::Duplicate], FAULTS.repeat(3))).await;
+    break_and_repair(World::new().await, seed(), size(vec![Fault::Duplicate, Fault::Unreferenced], FAULTS.repeat(3))).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
