@@ -17,6 +17,7 @@ const SLUGGISH: Duration = Duration::from_millis(1500);
 const ROWS: u64 = 200;
 
 #[test]
+#[ignore = "long: run by .ci/long"]
 fn a_store_that_fails_or_is_slow_for_a_while_stops_writes_and_nothing_else() {
     cpu::heavy();
     let Some(server) = Ministack::start("a_store_that_fails_or_is_slow_for_a_while_stops_writes_and_nothing_else") else { return };
@@ -63,6 +64,7 @@ fn refuses_writes(http: &Http) {
     for (path, kind, body) in [("ingest", "application/x-ndjson", line(2_000_000)), ("rows", "application/json", rows)] {
         let refused = || {
             let (status, headers, answer) = http.post_within(&format!("/v1/tables/raw.killed/{path}"), (kind, &body), 3).ok()?;
+            eprintln!("{path}: {status} {answer}");
             assert!(matches!(status, 200 | 207 | 429 | 503 | 504), "{status}: {answer}");
             matches!(status, 429 | 503).then_some((headers, answer))
         };
