@@ -17,7 +17,6 @@ const SLUGGISH: Duration = Duration::from_millis(1500);
 const ROWS: u64 = 200;
 
 #[test]
-#[ignore = "long: run by .ci/long"]
 fn a_store_that_fails_or_is_slow_for_a_while_stops_writes_and_nothing_else() {
     cpu::heavy();
     let Some(server) = Ministack::start("a_store_that_fails_or_is_slow_for_a_while_stops_writes_and_nothing_else") else { return };
