@@ -10,6 +10,7 @@ from pathlib import Path
 import duckdb
 import engines
 import pytest
+from harness.forms import LONG
 from incremental.mirror import (
     DUCKDB_SETTINGS,
     Definition,
@@ -19,7 +20,6 @@ from incremental.mirror import (
     server,
 )
 
-LONG = os.environ.get("STELE_TEST_LONG") == "1"
 SEED = int(os.environ.get("STELE_SQL_SEED", "1"))
 COMPARISONS = [">=", ">", "<=", "<"]
 COLUMNS = {"k": "int64", "t": "int64", "v": "int64", "s": "string", "day": "date"}

@@ -11,11 +11,12 @@ import pytest
 import tables
 from generated import databases
 from generator import Generator
+from harness.forms import LONG
 from harness.postgres import postgres_programs
 from wire import TOLERANCE, Connection, Rejection, Rows, difference
 
 SEED = int(os.environ.get("STELE_SQL_SEED", "1"))
-ROUNDS = 12 if os.environ.get("STELE_TEST_LONG") == "1" else 1
+ROUNDS = 12 if LONG else 1
 BATCHES = 5
 DECLARED = {
     "int": ["smallint", "integer"],

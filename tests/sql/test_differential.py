@@ -9,9 +9,10 @@ import pytest
 from comparison import REFUSALS, Comparison, interval, judge
 from engines import Failure
 from generator import Generator
+from harness.forms import LONG
 
 ROOT = Path(__file__).resolve().parents[2]
-QUERIES = int(os.environ.get("STELE_SQL_QUERIES", "100000" if os.environ.get("STELE_TEST_LONG") == "1" else "300"))
+QUERIES = int(os.environ.get("STELE_SQL_QUERIES", "100000" if LONG else "300"))
 SEED = int(os.environ.get("STELE_SQL_SEED", "1"))
 # The largest shares of queries that Stele may refuse for a documented reason, and that may go without a compared answer.
 MAX_REFUSED = 0.03

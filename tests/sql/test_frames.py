@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 from harness import processes
+from harness.forms import LONG
 from harness.postgres import postgres_programs
 from wire import Connection, Rejection, difference, reference
 
-QUERIES = 2000 if os.environ.get("STELE_TEST_LONG") == "1" else 60
+QUERIES = 2000 if LONG else 60
 COUNTS = ["0", "1", "2", "40", "(1 + 2)", "2::smallint", "'3'", "9000000000"]
 FRACTIONS = ["0", "1", "0.25", "0.249", "1.1::numeric", "(0.5 * 3)", "'inf'"]
 INTERVALS = ["'1 day'", "'36 hours'::interval", "interval '1' month", "(2 * interval '50 min')", "'0'", "interval '2 days'"]

@@ -11,12 +11,12 @@ sys.path.append(str(Path(__file__).resolve().parents[1]))
 
 from harness import derived
 from harness.derived import BY_KEY, DELTA, WHOLE
+from harness.forms import LONG
 from harness.rest import wait_for
 from incremental import shapes
 from incremental.history import MODES, History
 from incremental.mirror import Definition, Mirror, server
 
-LONG = os.environ.get("STELE_TEST_LONG") == "1"
 SEED = int(os.environ.get("STELE_SQL_SEED", "1"))
 HISTORIES, QUERIES, SIZE, STEPS = (12, 24, 4, 20) if LONG else (1, 6, 2, 4)
 INTS = {"k": "int64", "x": "int64"}

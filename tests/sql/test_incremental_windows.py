@@ -11,9 +11,9 @@ import pytest
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 
 from harness.derived import DELTA, avoid_window_boundary
+from harness.forms import LONG
 from incremental.mirror import Definition, Mirror, server
 
-LONG = os.environ.get("STELE_TEST_LONG") == "1"
 SEED = int(os.environ.get("STELE_SQL_SEED", "1"))
 STEPS = 25 if LONG else 3
 DAYS = 6

@@ -14,7 +14,7 @@ from harness import processes
 from harness.rest import wait_for
 from incremental.mirror import bag, difference
 
-pytestmark = pytest.mark.skipif("STELE" not in os.environ or os.environ.get("STELE_TEST_LONG") != "1", reason="needs STELE and STELE_TEST_LONG=1")
+pytestmark = pytest.mark.long
 
 SEED = int(os.environ.get("STELE_SQL_SEED", "1"))
 KEYS = {

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from generated import databases
+from harness.forms import LONG
 from harness.postgres import postgres_programs
 from regress import DOCUMENTED
 from regress_record import statements
@@ -16,7 +17,7 @@ from wire import DOUBLE, NUMERIC, Rejection, Rows
 HERE = Path(__file__).resolve().parent
 REGRESSIONS = HERE / "relational" / "regressions.sql"
 SEED = int(os.environ.get("STELE_SQL_SEED", "1"))
-SCALE = 50 if os.environ.get("STELE_TEST_LONG") == "1" else 1
+SCALE = 50 if LONG else 1
 BIGINT = 20
 
 

@@ -467,7 +467,7 @@ def test_lifetime_totals_count_their_rows_before_a_rollback_hides_them(server, s
     assert refreshed(sql, totals["name"]) == [("ann", 1000)]
 
 
-@pytest.mark.skipif(os.environ.get("STELE_TEST_LONG") != "1", reason="its windows of a second need an idle machine: set STELE_TEST_LONG=1")
+@pytest.mark.long  # Its windows of a second need an idle machine.
 def test_lifetime_totals_warn_once_they_have_fallen_behind_the_retention(server, sql):
     sql.execute(f"create table brief {COLUMNS} with (time_column = at, retention = '4 seconds')")
     create = "create or replace materialized view brief_totals with (expired = keep) as select who, sum(cents) as cents from brief {} group by 1"
@@ -495,7 +495,7 @@ def test_lifetime_totals_warn_once_they_have_fallen_behind_the_retention(server,
     assert not notices
 
 
-@pytest.mark.skipif(os.environ.get("STELE_TEST_LONG") != "1", reason="its windows of a second need an idle machine: set STELE_TEST_LONG=1")
+@pytest.mark.long  # Its windows of a second need an idle machine.
 @pytest.mark.parametrize("how", ["stop", "kill"])
 def test_lifetime_totals_warn_of_a_late_row_that_expired_during_an_outage(tmp_path, how):
     def connect():

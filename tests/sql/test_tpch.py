@@ -54,7 +54,7 @@ def generate():
     return generator.execute(f"call dbgen(sf = {SCALE})")
 
 
-@pytest.mark.skipif(os.environ.get("STELE_TEST_LONG") != "1", reason="a long test: set STELE_TEST_LONG=1")
+@pytest.mark.long
 def test_tpch_on_decimals_has_the_exact_answers_of_postgresql(tmp_path):
     programs, binary = engines.postgres_programs(), os.environ.get("STELE")
     if programs is None or binary is None:

@@ -20,7 +20,7 @@ TYPES = {"BIGINT": "int64", "INTEGER": "int64", "VARCHAR": "string", "DATE": "da
 # Split points as shares of the largest key: two small tablets, one with most rows, and two empty ones.
 SPLITS = (0.02, 0.1, 2, 3)
 
-pytestmark = pytest.mark.skipif(os.environ.get("STELE_TEST_LONG") != "1", reason="a long test: set STELE_TEST_LONG=1")
+pytestmark = pytest.mark.long
 
 
 class Tpch:

@@ -6,7 +6,7 @@ use super::{admin, backups, members};
 use crate::entry::{Change, Operation};
 use crate::state::TableRestore;
 use crate::state::{ClusterState, Ledger};
-use crate::{backup, state};
+use crate::{backup, state, upgrade};
 use common::envelope::AsJson;
 use common::ids::{ClaimId, TableId};
 use common::schema::TableKind;
@@ -104,6 +104,7 @@ async fn seen(node: &Arc<Node>, look: fn(&Node) -> Reply) -> Result<Reply> {
 /// Commits a command. One that creates, alters or drops a table, or gives a number that lives elsewhere, is answered only
 /// once the object store has a copy of it.
 async fn commit(node: &Node, command: Command) -> Result<Reply> {
+    node.telemetry.check_gateways(node.clock.monotonic(), upgrade::check_gateway)?;
     if let Command::BackupTable { location, .. } = command.plain() {
         check_backup(node, location).await?;
     }

@@ -191,6 +191,10 @@ impl Gateways {
         Ok(())
     }
 
+    pub(super) fn live(&self, now: Duration) -> impl Iterator<Item = &GatewayView> {
+        self.by_id.values().filter(move |gateway| gateway.is_live(now)).map(|gateway| &gateway.view)
+    }
+
     /// All gateways, ordered by name.
     pub(super) fn views(&self, now: Duration) -> Vec<GatewayView> {
         let mut views: Vec<GatewayView> = self.by_id.values().map(|gateway| gateway.to_view(now)).collect();

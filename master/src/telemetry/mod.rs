@@ -170,6 +170,11 @@ impl Telemetry {
         self.current_gateways(context).views(context.now.monotonic)
     }
 
+    /// The first error that `check` gives for a live gateway.
+    pub(crate) fn check_gateways(&self, now: Duration, check: fn(&GatewayView) -> Result<()>) -> Result<()> {
+        self.gateways.lock().live(now).try_for_each(check)
+    }
+
     /// Cancels a query with its gateway's next heartbeat.
     ///
     /// # Errors

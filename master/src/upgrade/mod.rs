@@ -13,6 +13,7 @@ use crate::state::log_rules::{SSTABLE_V5, UNDO};
 use common::{Error, Result};
 use protocol::catalog::{Author, Record, RecordValue, RecordWrite};
 use protocol::rpc::Json;
+use protocol::rpc::master::telemetry::GatewayView;
 use protocol::rpc::master::{Command, Report};
 use serde::Deserialize;
 
@@ -53,6 +54,12 @@ pub fn too_old(process: &str) -> Error {
 /// Refuses a tablet server of a release before 0.4.0. Those have the same RPC version, but lack this flag.
 pub(crate) fn check_server(report: &Report) -> Result<()> {
     if report.holds_ages { Ok(()) } else { Err(too_old(&format!("the tablet server at {}", report.address))) }
+}
+
+/// Refuses every change while a gateway of a release before 0.4.0 runs. Its calls look like those of 0.4.0, so they cannot be refused alone.
+pub(crate) fn check_gateway(gateway: &GatewayView) -> Result<()> {
+    let is_old = ["0.1.", "0.2.", "0.3."].iter().any(|release| gateway.version.starts_with(release));
+    if is_old { Err(too_old(&format!("the gateway at {}", gateway.address))) } else { Ok(()) }
 }
 
 /// Decodes the request of `Submit`. A gateway of release 0.4.0 sends the author of some commands as the member `by`.

@@ -7,7 +7,6 @@ import psycopg
 import pytest
 from harness import processes
 from harness.rest import RestError, wait_for
-from support import LONG
 from support.postgres import Postgres
 from support.servers import Stele
 from wire_tables import Connection, connect, failure
@@ -147,7 +146,7 @@ def test_refresh_waits_for_all_ancestors(db: Connection) -> None:
         assert db.execute("table chain4").fetchall() == [(n + 4,)]
 
 
-@pytest.mark.skipif(not LONG, reason="each wait for a report takes seconds: set STELE_TEST_LONG=1")
+@pytest.mark.long
 def test_refresh_waits_for_the_runner_of_another_gateway(binary: str, tmp_path: Path) -> None:
     with processes.cluster(binary, tmp_path, servers=1, master_count=1) as cluster:
         for query in "create table t (n int)", "create materialized view a as table t", "create materialized view b as table a":

@@ -135,6 +135,23 @@ fn people_in_history(project: &Project) -> Vec<Value> {
 }
 
 #[test]
+fn an_erasure_does_not_wait_for_a_schedule() {
+    let users = format!("{USERS}{SUBJECT}");
+    let count = "name: app.people\nschedule: 0 0 0 1 1 * 2099\nsql: select count(*) as n from raw.users\n";
+    let project = Project::deploy(&[], &[("sources/users.yaml", &users), ONE]);
+    project.ingest("raw.users", ["bob", "zoe"].map(|user| json!({ "user_id": user })));
+    project.write("derived/people.yaml", count);
+    project.run("derived apply").ok();
+    project.fresh();
+    assert_eq!(project.http.sql("select n from app.people"), [json!({ "n": 2 })]);
+    project.ingest("raw.users", [json!({ "user_id": "ann" }), json!({ "user_id": "cy" })]);
+    wait_for("the schedule", || project.run("derived status app.people").ok().contains("its schedule starts it").then_some(()));
+    project.run("privacy erase zoe --no-wait").ok();
+    project.erasure_when(1, |erasure| erasure["state"] == "purging" || erasure["state"] == "done");
+    assert_eq!(project.http.sql("select n from app.people"), [json!({ "n": 3 })]);
+}
+
+#[test]
 fn an_erasure_reaches_a_history_with_a_declared_subject_and_the_statistics() {
     let project = project_with_history("subject: {column: who}\n");
     // One row in 100 is too small a change to replace a sample.

@@ -315,6 +315,7 @@ impl<'a> PlanBuilder<'a> {
             return Ok(());
         }
         self.guard(artifact, serving, entry, false, plan);
+        self.guard_copy(artifact, built, plan);
         // What was to take its place is not wanted any more.
         plan.remove.extend(built.map(|_| name_aside));
         if entry.change != Change::Unchanged {

@@ -6,7 +6,7 @@ mod whole;
 
 use super::group::{self, DueRange};
 use super::inputs::Inputs;
-use super::{Decision, Facts, Failure, LATE_DATA, TableState, Wait, stretch, why_frozen};
+use super::{Decision, Facts, Failure, LATE_DATA, TableClock, TableState, Wait, stretch, why_frozen};
 use crate::artifact::{Artifact, Input, OutputWindow, Strategy};
 use crate::definition::{Consistency, Need};
 use common::backoff::exponential_delay;
@@ -262,7 +262,9 @@ impl TableDecider<'_> {
         let idle = self.facts.idle.get(&self.published.table)?;
         // Who applies a definition to an environment, or completes its sample, is waiting for it.
         let applied = self.facts.catalog.definition(&self.artifact.name).filter(|_| self.is_in_dev_environment()).map(|d| d.applied_at);
-        let opened = schedule.last(self.facts.now).max(applied).is_some_and(|at| at > *idle);
+        // So is an erasure.
+        let requested = TableClock::of(self.artifact, self.facts.catalog).requested();
+        let opened = schedule.last(self.facts.now).max(applied).max(requested).is_some_and(|at| at > *idle);
         (!opened).then(|| schedule.next(self.facts.now).unwrap_or(Micros::MAX))
     }
 

@@ -178,18 +178,18 @@ impl<'a> Procedure<'a> {
             let state = definition.and_then(|definition| catalog.published(definition.table));
             let state = state.ok_or_else(|| Error::refused(format!("the definition of {name} has changed")))?;
             // The deletes have not seen the subjects' expired rows, whose results the table may still have.
-            if TableClock::of(&derived.artifact, &catalog).has_rows_expired_by(began) {
-                time_requests::request(self.cluster, &[state.table], began).await?;
-            } else if propagation.is_done(state, horizons, &closed_windows(&derived.artifact, &catalog, self.cluster.clock().now())) {
+            let (has_expired, now) = (TableClock::of(&derived.artifact, &catalog).has_rows_expired_by(began), self.cluster.clock().now());
+            if !has_expired && propagation.is_done(state, horizons, &closed_windows(&derived.artifact, &catalog, now)) {
                 break;
+            }
+            // A request opens a schedule only until the table has caught up, and its runner may not have seen the deletes by then.
+            let reopens = derived.artifact.timing.schedule.is_some() && polls % POLLS_BEFORE_NOTICE == 0;
+            if reopens || has_expired {
+                time_requests::request(self.cluster, &[state.table], if reopens { now } else { began }).await?;
             }
             self.cluster.wake(&[state.table]).await?;
             if polls == POLLS_BEFORE_NOTICE {
-                let remedy = match derived.artifact.timing.schedule {
-                    Some(_) => format!("it runs at its next tick, or at `stele derived backfill {name}`"),
-                    None => format!("see `stele derived status {name}`"),
-                };
-                self.waiting_for(Some(format!("{name} to catch up: {remedy}"))).await?;
+                self.waiting_for(Some(format!("{name} to catch up: see `stele derived status {name}`"))).await?;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

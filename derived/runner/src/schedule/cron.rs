@@ -51,7 +51,8 @@ impl Schedules {
     #[must_use]
     pub fn unpersisted(&self, published: &RefreshState, schedule: &Schedule, is_active: bool) -> Option<Micros> {
         let at = *self.caught_up.get(&published.table)?;
-        let (last, next) = (schedule.last(at)?, schedule.next(at)?);
+        // A pattern with a year can lack an earlier or a later time.
+        let (last, next) = (schedule.last(at).unwrap_or(Micros::MIN), schedule.next(at).unwrap_or(Micros::MAX));
         (published.caught_up < Some(last) && (is_active || last.after(MIN_PERSISTED_PERIOD) <= next)).then_some(at)
     }
 
@@ -128,6 +129,17 @@ mod tests {
         assert_eq!(schedules.caught_up().get(&TABLE), None);
         schedules.note(TABLE, &hourly, &windows(5, 6), at(63));
         assert_eq!(schedules.caught_up().get(&TABLE), Some(&at(61)));
+    }
+
+    #[test]
+    fn progress_is_persisted_once_before_the_first_scheduled_time_and_after_the_last() {
+        for (pattern, minute) in [("0 0 0 1 1 * 2099", 10), ("0 5 0 1 1 * 1970", 10)] {
+            let (schedule, mut schedules) = (Schedule::parse(pattern, "UTC").unwrap().unwrap(), Schedules::default());
+            let mut published = RefreshState { table: TABLE, ..RefreshState::default() };
+            schedules.note(TABLE, &schedule, &RangeSet::empty(), at(minute));
+            published.caught_up = schedules.unpersisted(&published, &schedule, false);
+            assert_eq!((published.caught_up, schedules.unpersisted(&published, &schedule, true)), (Some(at(minute)), None), "{pattern}");
+        }
     }
 
     #[test]

@@ -294,3 +294,23 @@ async fn a_tablet_server_that_is_too_old_for_a_rolling_upgrade_gets_no_lease() {
     assert!(e.kind == ErrorKind::FailedPrecondition && e.message.contains("stop all processes of the cluster"), "{e}");
     master.shutdown().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_changes_while_a_gateway_runs_that_is_too_old_for_a_rolling_upgrade() {
+    use protocol::rpc::master::telemetry::{GatewayReport, TelemetryRequest};
+    let folder = tempfile::tempdir().unwrap();
+    let (master, mut client) = start(folder.path()).await;
+    let report = |version: &str, leaving| {
+        let report =
+            GatewayReport { id: version.into(), address: "old:8080".into(), version: version.into(), leaving, ..Default::default() };
+        Command::Telemetry(TelemetryRequest::ReportGateway(Box::new(report)))
+    };
+    submit(&mut client, report("0.4.0", false)).await.unwrap();
+    submit(&mut client, create("a.first")).await.unwrap();
+    submit(&mut client, report("0.3.0", false)).await.unwrap();
+    let e = submit(&mut client, create("a.second")).await.unwrap_err();
+    assert!(e.kind == ErrorKind::FailedPrecondition && e.message.contains("the gateway at old:8080"), "{e}");
+    submit(&mut client, report("0.3.0", true)).await.unwrap();
+    submit(&mut client, create("a.second")).await.unwrap();
+    master.shutdown().await.unwrap();
+}

@@ -25,6 +25,15 @@ impl PlanBuilder<'_> {
         plan.problems.extend(why.map(|why| Problem::in_file(&artifact.file, format!("{}: {why}", artifact.name))));
     }
 
+    /// Adds a problem if an environment would lose a history, because the project now defines the table as production does.
+    pub(super) fn guard_copy(&self, artifact: &Artifact, copy: Option<&Definition>, plan: &mut Plan) {
+        let is_guarded = !self.options.environment.is_empty() && self.options.frozen != Some(Frozen::Drop);
+        if let Some(Definition { name, .. }) = copy.filter(|copy| is_guarded && has_history(copy)) {
+            let why = format!("production defines it alike, so {name} would be dropped with its scd2 history; --drop-frozen discards it");
+            plan.problems.push(Problem::in_file(&artifact.file, format!("{}: {why}", artifact.name)));
+        }
+    }
+
     fn lost_history(&self, artifact: &Artifact, serving: &Definition, entry: &Entry, is_rebuilt: bool) -> Option<String> {
         let is_scd2 = matches!(artifact.strategy, Strategy::Scd2(_));
         if (is_scd2 && !is_rebuilt) || self.options.frozen == Some(Frozen::Drop) || !has_history(serving) {

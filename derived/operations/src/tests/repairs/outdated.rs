@@ -97,3 +97,19 @@ async fn a_plan_stops_at_wrong_settings_and_names_the_copies_that_it_drops() {
     let warnings = api::show_plan(&world.cluster, &world.sql, &in_dev("n")).await.unwrap().warnings;
     assert_eq!(warnings, ["test__dev.t is dropped with its rows, because the project defines it as production does"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_environment_keeps_its_history_when_the_project_returns_to_that_of_production() {
+    let world = World::new().await;
+    let yaml = |n: &str| format!("name: test.t\nstrategy: {{scd2: {{key: [id]}}}}\nsql: select id, {n} as n from raw.events\n");
+    let in_dev = |n: &str| ApplyOptions { environment: "dev".into(), ..options(&yaml(n)) };
+    world.put(&[("u".into(), 1, 1, 7)]).await;
+    world.apply(&[("t.yaml", &yaml("n"))]).await;
+    api::apply(&world.cluster, &world.sql, &in_dev("n + 1")).await.unwrap();
+    world.fresh().await;
+    let refusal = api::apply(&world.cluster, &world.sql, &in_dev("n")).await.unwrap_err().message;
+    assert!(refusal.contains("test__dev.t would be dropped with its scd2 history"), "{refusal}");
+    let frozen = Some(derived::artifact::retained_history::Frozen::Drop);
+    api::apply(&world.cluster, &world.sql, &ApplyOptions { frozen, ..in_dev("n") }).await.unwrap();
+    assert!(world.cluster.catalog().definition("test__dev.t").is_none());
+}
