@@ -224,7 +224,8 @@ def workspace_members() -> list[str]:
 
 def feature_violations() -> Iterator[str]:
     for crate in workspace_members():
-        if not imports_hack(crate) and "\nworkspace-hack.workspace" not in read(f"{crate}/Cargo.toml"):
+        manifest = read(f"{crate}/Cargo.toml")
+        if not imports_hack(crate) and "\nworkspace-hack.workspace" not in manifest and "\nproc-macro = true" not in manifest:
             yield f"`cargo test -p` would rebuild the dependencies of {crate}. Add workspace-hack to its dev-dependencies."
 
 

@@ -128,7 +128,7 @@ async fn check_unreachable(net: &SharedNet, address: &str) -> Result<()> {
     }
     let Ok(connected) = channel::connect(net, address).await else { return Ok(()) };
     let mut client = MasterClient::new(connected);
-    let answer = match tokio::time::timeout(PROBE_TIMEOUT, client.submit(Json::of(&Command::ListMasters)?)).await {
+    let answer = match tokio::time::timeout(PROBE_TIMEOUT, client.submit(Json::of_command(&Command::ListMasters)?)).await {
         Ok(Ok(_)) => "answers",
         // What has no cause on this side was said by the other one.
         Ok(Err(status)) if status.source().is_none() => "answers",

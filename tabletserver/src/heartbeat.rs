@@ -21,7 +21,7 @@ use protocol::catalog::StageWorkerReport;
 use protocol::config::LogKind;
 use protocol::rpc::Json;
 use protocol::rpc::master::telemetry::ServerTelemetry;
-use protocol::rpc::master::{Assignments, Report, TabletReport};
+use protocol::rpc::master::{Report, TabletReport};
 use protocol::rpc::master_service::master_client::MasterClient;
 use protocol::rpc::net::SharedNet;
 use protocol::rpc::peer_check::{is_wrong_cluster, master_error};
@@ -270,7 +270,7 @@ impl Heartbeat {
     }
 
     fn take(&mut self, message: &Json) -> Result<()> {
-        let assignments: Assignments = message.parse()?;
+        let assignments = message.to_assignments()?;
         if assignments.fenced {
             self.host.lease.revoke();
             self.mailbox.fence();

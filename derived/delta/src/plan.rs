@@ -16,6 +16,7 @@ use crate::state::{self, StateEdits, StateReader};
 use crate::tree::{Edge, Operator, Tree, Window};
 use crate::upstream::Upstream;
 use crate::weighted::Weighted;
+use boxed::boxed;
 use common::schema::Table;
 use common::time::Micros;
 use datafusion::arrow::array::RecordBatch;
@@ -223,6 +224,7 @@ impl DeltaPlan {
     ///
     /// # Errors
     /// As [`Self::step`].
+    #[boxed]
     pub async fn open_step<'a>(
         &'a self,
         session: &'a SessionState,

@@ -19,6 +19,7 @@ use crate::report::webhook::{self, Webhook};
 use crate::run_spec::RunSpec;
 use crate::schedule::peers::Scope;
 use crate::schedule::scheduler::Scheduler;
+use boxed::boxed;
 use cluster_client::Cluster;
 use common::ids::TableId;
 use common::{Error, Result};
@@ -231,6 +232,7 @@ impl Runner {
     }
 
     /// Executes a [dry run](RunSpec::is_dry_run) in turn with the other runs. If it is stopped for a shorter one, it starts again.
+    #[boxed]
     pub async fn dry_run(&self, work: &RunSpec) -> Result<RunRecord> {
         let executor = self.executor.upgrade().ok_or_else(|| Error::unavailable("this gateway is stopping: ask another one"))?;
         let (mut slice, mut record) = (BASE_SLICE, RunRecord { windows: work.ranges.clone().unwrap_or_default(), ..RunRecord::default() });

@@ -5,6 +5,7 @@ use super::Cluster;
 use super::call::{RETRY_TIMEOUT, is_transient};
 use super::erasure::{Carriers, ErasedRows};
 use super::router::unknown;
+use boxed::boxed;
 use common::backoff::Backoff;
 use common::ids::TabletId;
 use common::schema::Table;
@@ -18,6 +19,7 @@ const MAX_BATCH_BYTES: usize = 1 << 20;
 
 impl Cluster {
     /// [`Self::write_conditionally`] for several rows, of which those of one tablet share a request. Each has its own result.
+    #[boxed]
     pub async fn write_each_conditionally(&self, table: &Table, rows: &[Conditional]) -> Vec<Result<ConditionalResponse>> {
         let requests: Vec<_> = rows.iter().map(|row| request(self, table, row, rand::random())).collect();
         let sent: Vec<_> = batches(self, table, rows, &requests).into_iter().map(|batch| batch.send(self, table)).collect();

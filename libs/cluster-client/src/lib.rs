@@ -63,6 +63,7 @@ mod view;
 
 use arrow::record_batch::RecordBatch;
 pub use author::with_author;
+use boxed::boxed;
 use catalog_watch::{CatalogWatcher, MasterContact};
 use channels::Channels;
 use common::ids::{RunId, Seq, TableId};
@@ -190,6 +191,7 @@ impl Cluster {
         Self::follow(masters, &RuntimeEnv::machine(clock), None, Some(table.to_owned())).await
     }
 
+    #[boxed]
     async fn follow(masters: &[String], env: &RuntimeEnv, hedge_after: Option<Duration>, only: Option<String>) -> Result<Arc<Self>> {
         let channels = Channels::new(env.net.clone());
         let master = MasterClient::new(masters, &channels)?;

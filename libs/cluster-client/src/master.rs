@@ -4,6 +4,7 @@
 //! A [fail-fast](MasterClient::fail_fast) client does not wait for a leader or a quorum to return.
 
 use super::channels::Channels;
+use boxed::boxed;
 use common::backoff::Backoff;
 use common::grpc_status::was_not_executed;
 use common::{Error, ErrorKind, Result};
@@ -112,14 +113,15 @@ impl MasterClient {
     }
 
     /// Sends a command, and retries it for up to `retry_for`.
+    #[boxed]
     async fn send(&self, command: &Command, retry_for: Duration) -> Result<Reply> {
-        let (request, timeout) = (protocol::rpc::Json::of(command)?, attempt_timeout(command));
+        let (request, timeout) = (protocol::rpc::Json::of_command(command)?, attempt_timeout(command));
         let mut backoff = Backoff::with_timeout(retry_for).with_max_delay(MASTER_MAX_DELAY);
         loop {
             let (at, address) = self.current();
             let mut client = self.channels.master(address)?;
             let status = match tokio::time::timeout(timeout, client.submit(request.clone())).await {
-                Ok(Ok(reply)) => return reply.into_inner().parse(),
+                Ok(Ok(reply)) => return reply.into_inner().to_reply(),
                 Ok(Err(status)) => status,
                 Err(_) => Status::deadline_exceeded(format!("master {address} has not answered for {} s", timeout.as_secs())),
             };

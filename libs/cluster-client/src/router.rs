@@ -27,6 +27,7 @@ pub use sample_rows::kept_rollups;
 use super::Cluster;
 use super::call::{RETRY_TIMEOUT, Route, is_transient};
 use super::erasure::{Carriers, ErasedRows};
+use boxed::boxed;
 use common::backoff::Backoff;
 use common::ids::{Seq, TabletId};
 use common::row::packed::PackedRows;
@@ -145,6 +146,7 @@ impl Cluster {
 }
 
 /// Writes the rows that have no result yet.
+#[boxed]
 async fn route(cluster: &Cluster, table: &Table, rows: Batch<'_>, mut results: Results, writer: Writer) -> Result<Vec<Result<Committed>>> {
     cluster.view().tablets(table)?;
     if let Some(mut carriers) = Carriers::of(cluster, table.id) {

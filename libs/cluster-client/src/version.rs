@@ -9,6 +9,7 @@ pub use past::PastVersion;
 use super::Cluster;
 use super::call::RETRY_TIMEOUT;
 use super::consistency::Need;
+use boxed::boxed;
 use bytes::Bytes;
 use common::backoff::Backoff;
 use common::ids::{Seq, TabletId};
@@ -38,6 +39,7 @@ pub(super) async fn status(cluster: &Cluster, table: &Table) -> Result<Vec<(Tabl
 }
 
 /// The state of those tablets that meet any of `ranges`.
+#[boxed]
 pub(super) async fn status_of(
     cluster: &Cluster,
     table: &Table,

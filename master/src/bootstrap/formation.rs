@@ -206,10 +206,10 @@ impl<'a> Formation<'a> {
 
     async fn request_node_id(&self, cluster: &Identity, address: &str) -> Result<NodeId> {
         let net = peer_check::bind(self.env.net.clone(), cluster.cluster.as_str().into());
-        let request = Json::of(&Command::NewMaster { cluster: cluster.cluster.clone() })?;
+        let request = Json::of_command(&Command::NewMaster { cluster: cluster.cluster.clone() })?;
         let mut client = MasterClient::new(channel::connect(&net, address).await?);
         let response = client.submit(request).await.map_err(|status| peer_check::master_error(address, status))?;
-        match response.into_inner().parse()? {
+        match response.into_inner().to_reply()? {
             Reply::NewMaster { node } => Ok(node),
             other => Err(Error::internal(format!("unexpected reply to a request for a node id: {other:?}"))),
         }

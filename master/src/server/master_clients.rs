@@ -39,9 +39,9 @@ impl MasterClients {
     /// Those of the command; `FailedPrecondition` if that master is of another cluster; `Unavailable`, `DeadlineExceeded`.
     pub(super) async fn submit(&self, address: &str, command: &Command) -> Result<Reply> {
         let mut client = self.at(address)?;
-        let asked = tokio::time::timeout(REQUEST_TIMEOUT, client.submit(Json::of(command)?)).await;
+        let asked = tokio::time::timeout(REQUEST_TIMEOUT, client.submit(Json::of_command(command)?)).await;
         let answer = asked.map_err(|_| Error::deadline(format!("master {address} does not answer")))?;
-        answer.map_err(|status| master_error(address, status))?.into_inner().parse()
+        answer.map_err(|status| master_error(address, status))?.into_inner().to_reply()
     }
 
     /// A client of the master at `address`.

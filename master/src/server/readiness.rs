@@ -48,9 +48,11 @@ impl Readiness for MasterReadiness {
 /// Asks the leader for its log position, and waits until this node has applied that entry.
 async fn check_follower(node: &Node) -> Result<()> {
     let address = node.leader_address().ok_or_else(|| Error::unavailable("no master leader is elected"))?;
-    let reply = node.clients.at(&address)?.submit(Json::of(&Command::ListMasters)?).await;
-    let reply =
-        reply.map_err(|status| Error::from(status).context(format!("cannot ask the leading master at {address}")))?.into_inner().parse()?;
+    let reply = node.clients.at(&address)?.submit(Json::of_command(&Command::ListMasters)?).await;
+    let reply = reply
+        .map_err(|status| Error::from(status).context(format!("cannot ask the leading master at {address}")))?
+        .into_inner()
+        .to_reply()?;
     let Reply::Masters { nodes } = reply else {
         return Err(Error::internal(format!("unexpected reply to a request for the list of masters: {reply:?}")));
     };

@@ -30,6 +30,7 @@ use crate::tablet::{self, Inner};
 use crate::wal::replicated::ReplicatedLog;
 use crate::wal::{DiskLog, DiskLogConfig, Log, ObjectLog};
 use crate::{EngineConfig, LogConfig, MetricsSnapshot, Tablet, TabletOpen};
+use boxed::boxed;
 use common::ids::TabletId;
 use common::metrics::Samples;
 use common::time::Micros;
@@ -178,6 +179,7 @@ impl Engine {
     ///
     /// # Errors
     /// As there; `Corrupt` if the manifest is missing or older. Nothing is written then, and no pin is released.
+    #[boxed]
     pub async fn open_tablet_checked(&self, open: TabletOpen, manifest_epoch: Option<common::ids::Epoch>) -> Result<Tablet> {
         let id = open.tablet;
         self.begin_opening(id)?;
@@ -228,6 +230,7 @@ impl Engine {
     ///
     /// # Errors
     /// `Unavailable` if the store does not answer; the tablet then stays closed for writes, and the call can be repeated.
+    #[boxed]
     pub async fn close_tablet(&self, id: TabletId) -> Result<()> {
         let inner = match self.tablets.lock().get(&id) {
             Some(Slot::Open(inner)) => inner.clone(),

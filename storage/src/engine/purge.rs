@@ -3,6 +3,7 @@
 use super::{Engine, open_tablets};
 use crate::format::{LogBody, LogRecord, names};
 use crate::wal::EncodedRecords;
+use boxed::boxed;
 use common::ids::{Epoch, Seq, TabletId};
 use common::time::Timing;
 use common::{Error, Result};
@@ -19,6 +20,7 @@ impl Engine {
     ///
     /// # Errors
     /// `Unavailable`. The call can be repeated.
+    #[boxed]
     pub async fn purge(&self) -> Result<Vec<String>> {
         let clock = &self.shared.config.clock;
         let (started, dead) = (clock.monotonic(), self.wal_recovery.dead_wals());

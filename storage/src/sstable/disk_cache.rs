@@ -11,6 +11,7 @@ use crate::config::DiskCacheConfig;
 use crate::format::{LogName, SstableName};
 use crate::metrics::Metrics;
 use arc_swap::ArcSwapOption;
+use boxed::boxed;
 use bytes::Bytes;
 use common::ids::{Epoch, TabletId};
 use common::{Error, Result};
@@ -159,6 +160,7 @@ impl DiskCache {
     }
 
     /// The entry at `offset`, whatever its length.
+    #[boxed]
     pub(crate) async fn find(&self, name: SstableName, offset: u64) -> Option<Bytes> {
         let cache = self.cache.load_full().filter(|_| !self.is_off() && name != super::IN_MEMORY)?;
         let found = match tokio::time::timeout(READ_TIMEOUT, cache.get(&DiskCacheKey { name, offset })).await {

@@ -30,6 +30,7 @@ pub(crate) use lifecycle::open::{LogNeed, LogSource, open};
 use crate::arrow::ScanSpec;
 use crate::memtable::HEAD_BYTES_PER_STORED_BYTE;
 use arrow_array::RecordBatch;
+use boxed::boxed;
 use bytes::Bytes;
 use common::Result;
 use common::conditional::{CheckAndMutate, Checked, Modified, ReadModifyWrite};
@@ -140,6 +141,7 @@ impl Tablet {
     ///
     /// # Errors
     /// `InvalidArgument` for a wrong request, and as for [`Self::write`].
+    #[boxed]
     pub async fn check_and_mutate(&self, request: CheckAndMutate, request_id: Option<RequestId>) -> Result<Checked> {
         self.inner.check_and_mutate(request, request_id).await
     }
@@ -149,6 +151,7 @@ impl Tablet {
     /// # Errors
     /// `FailedPrecondition` if an incremented value is no 8-byte integer, for an overflow and a value that gets too large
     /// (nothing is written), and as for [`Self::check_and_mutate`].
+    #[boxed]
     pub async fn read_modify_write(&self, request: ReadModifyWrite, request_id: Option<RequestId>) -> Result<Modified> {
         self.inner.read_modify_write(request, request_id).await
     }
@@ -398,6 +401,7 @@ impl Tablet {
     ///
     /// # Errors
     /// As for [`Self::flush`]; `Unavailable` also if the tablet begins to close.
+    #[boxed]
     pub async fn compact(&self) -> Result<()> {
         self.inner.compact_all().await
     }
@@ -407,6 +411,7 @@ impl Tablet {
     ///
     /// # Errors
     /// As for [`Self::compact`].
+    #[boxed]
     pub async fn purge(&self, horizon: Seq) -> Result<()> {
         self.inner.purge(horizon).await
     }
@@ -415,6 +420,7 @@ impl Tablet {
     ///
     /// # Errors
     /// `Fenced`, `Unavailable`.
+    #[boxed]
     pub async fn sweep(&self) -> Result<Vec<String>> {
         self.inner.sweep().await
     }
@@ -424,6 +430,7 @@ impl Tablet {
     ///
     /// # Errors
     /// `NotMine` and `Fenced` once it has ended, `Corrupt`, `Unavailable`.
+    #[boxed]
     pub async fn sample_keys(&self) -> Result<(Vec<KeySample>, u64)> {
         self.inner.samples().await
     }
@@ -432,6 +439,7 @@ impl Tablet {
     ///
     /// # Errors
     /// As for [`Self::sample_keys`].
+    #[boxed]
     pub async fn split_points(&self, parts: usize) -> Result<Vec<KeySample>> {
         self.inner.split_points(parts).await
     }
@@ -446,6 +454,7 @@ impl Tablet {
     ///
     /// # Errors
     /// `Corrupt`, naming the first damaged object; `Unavailable`, `NotMine` or `Fenced` if the scrub has not completed.
+    #[boxed]
     pub async fn scrub(&self) -> Result<()> {
         self.inner.scrub().await
     }

@@ -116,7 +116,7 @@ impl Masters {
     }
 
     async fn submit_once(&self, command: &Command) -> Result<Reply> {
-        let document = Json::of(command)?;
+        let document = Json::of_command(command)?;
         let mut last = Error::invalid("no master address is configured");
         let kept = self.connected().clone();
         if let Some(client) = kept {
@@ -145,7 +145,7 @@ impl Masters {
 
 async fn send(mut client: MasterClient<Channel>, document: &Json) -> Result<Reply> {
     let answer = tokio::time::timeout(COMMAND_TIMEOUT, client.submit(document.clone())).await;
-    answer.map_err(|_| Error::deadline("no answer"))?.map_err(Error::from)?.into_inner().parse()
+    answer.map_err(|_| Error::deadline("no answer"))?.map_err(Error::from)?.into_inner().to_reply()
 }
 
 fn is_no_answer(e: &Error) -> bool {
@@ -153,9 +153,12 @@ fn is_no_answer(e: &Error) -> bool {
 }
 
 async fn ask(net: &SharedNet, address: &str) -> Result<ServerId> {
-    let answer =
-        connect(net, address).await?.submit(Json::of(&Command::RegisterServer)?).await.map_err(|status| master_error(address, status))?;
-    match answer.into_inner().parse()? {
+    let answer = connect(net, address)
+        .await?
+        .submit(Json::of_command(&Command::RegisterServer)?)
+        .await
+        .map_err(|status| master_error(address, status))?;
+    match answer.into_inner().to_reply()? {
         Reply::Registered { server } => Ok(server),
         other => Err(Error::internal(format!("unexpected reply to a request for a server id: {other:?}"))),
     }

@@ -14,6 +14,7 @@ use super::source_freshness::FreshnessPlan;
 use super::stream_history::stream_history_warning;
 use super::{column_changes, readers};
 use access_policy::Right;
+use boxed::boxed;
 use cluster_client::Cluster;
 use common::ids::TableId;
 use common::schema::{Table, TableKind, TableSpec};
@@ -74,6 +75,7 @@ pub struct ApplyOptions {
 ///
 /// # Errors
 /// `InvalidArgument` with everything that is wrong, each with its file and line.
+#[boxed]
 pub async fn validate(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions) -> Result<Findings> {
     let planned = planned(cluster, sql, options).await?;
     planned.plan.check()?;
@@ -84,6 +86,7 @@ pub async fn validate(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOpt
 ///
 /// # Errors
 /// `InvalidArgument` for the name of the environment.
+#[boxed]
 pub async fn show_plan(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions) -> Result<PlanView> {
     let mut planned = planned(cluster, sql, options).await?;
     let mut seeds = Vec::new();
@@ -120,6 +123,7 @@ pub async fn show_plan(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOp
 ///
 /// # Errors
 /// As [`show_plan`].
+#[boxed]
 pub async fn totals_before_apply(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions) -> Result<Vec<String>> {
     let catalog = cluster.catalog();
     let is_totals = |artifact: Artifact| artifact.expired == Some(Expired::Keep);
@@ -138,6 +142,7 @@ pub async fn totals_before_apply(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options
 ///
 /// # Errors
 /// As [`validate`] if nothing can be applied for what is wrong, and the master's refusals: `FailedPrecondition` if definitions have changed since `base`.
+#[boxed]
 pub async fn apply(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions) -> Result<Findings> {
     let mut planned = planned(cluster, sql, options).await?;
     if !planned.plan.problems.is_empty() {

@@ -5,6 +5,7 @@
 
 use super::apply::{compile, project};
 use super::preview;
+use boxed::boxed;
 use cluster_client::Cluster;
 use common::time::Micros;
 use common::version::RangeSet;
@@ -41,6 +42,7 @@ pub struct BoundsChecked {
 ///
 /// # Errors
 /// As [`preview::preview`].
+#[boxed]
 pub async fn check_bounds(
     cluster: &Arc<Cluster>,
     sql: &Arc<Sql>,

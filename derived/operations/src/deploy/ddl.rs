@@ -5,6 +5,7 @@ use super::apply::{definition, raw_table, visible_to_caller};
 use super::rights::DeployRights;
 use super::{column_changes, readers, related};
 use access_policy::{Right, Tags};
+use boxed::boxed;
 use common::ids::TableId;
 use common::schema::temporary::{self, is_temporary};
 use common::schema::{SubjectSpec, Table, TableKind, TableSpec};
@@ -78,6 +79,7 @@ pub struct Inherited {
 ///
 /// # Errors
 /// The reason `SerializationFailure` if definitions have changed since the base; `InvalidObjectDefinition` if one does not compile.
+#[boxed]
 pub async fn commit(sql: &Arc<Sql>, changes: Changes) -> Result<Committed> {
     let (command, mut committed) = Planner::run(sql, move |planner| planner.command(&changes)).await?;
     if let Some(command) = command {

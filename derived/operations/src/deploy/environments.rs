@@ -4,6 +4,7 @@ pub(crate) mod rollback;
 mod stale_readers;
 
 use super::{access_policy, apply};
+use boxed::boxed;
 use cluster_client::Cluster;
 use common::time::Micros;
 use common::{Error, Result};
@@ -102,6 +103,7 @@ pub enum Promotion {
 ///
 /// # Errors
 /// `NotFound`; `FailedPrecondition` if one of its tables has not caught up, and as [`check_promotion`] and [`check_rollback`].
+#[boxed]
 pub async fn promote(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, environment: &str) -> Result<Promotion> {
     let catalog = cluster.catalog();
     let members: Vec<&Definition> = catalog

@@ -3,6 +3,7 @@
 use super::apply::{compile, project, raw_tables};
 use super::preview::find;
 use super::unit_tests::faults;
+use boxed::boxed;
 use cluster_client::Cluster;
 use common::{Error, Result};
 use derived::definition::unit_test::UnitTest;
@@ -53,6 +54,7 @@ pub struct TestOutcome {
 ///
 /// # Errors
 /// `InvalidArgument` for what is wrong with `stele.yaml`.
+#[boxed]
 pub async fn lint(cluster: &Arc<Cluster>, sql: &Arc<Sql>, files: &BTreeMap<String, String>, environment: &str) -> Result<Linted> {
     let project = project(files, environment);
     check_off(&project).map_err(|problem| problem.to_error())?;
@@ -68,6 +70,7 @@ pub async fn lint(cluster: &Arc<Cluster>, sql: &Arc<Sql>, files: &BTreeMap<Strin
 ///
 /// # Errors
 /// `InvalidArgument` for a test that cannot be read.
+#[boxed]
 pub async fn unit_tests(cluster: &Arc<Cluster>, sql: &Arc<Sql>, files: &BTreeMap<String, String>, environment: &str) -> Result<Tested> {
     let project = project(files, environment);
     let read: Vec<UnitTest> = project.tests().map(|test| test.map_err(|problem| problem.to_error())).collect::<Result<_>>()?;

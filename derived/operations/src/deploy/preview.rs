@@ -1,6 +1,7 @@
 //! Preview: runs a definition that is not applied over the cluster's data and streams the result. Nothing is written.
 
 use super::apply::{compile, project};
+use boxed::boxed;
 use cluster_client::Cluster;
 use common::time::Micros;
 use common::{Error, Result};
@@ -42,6 +43,7 @@ pub struct PreviewOptions {
 /// # Errors
 /// `NotFound` if the project has no such definition, `InvalidArgument` if it is wrong, or for a window that it does not have,
 /// `FailedPrecondition` if it reads a changed table that one query cannot compute.
+#[boxed]
 pub async fn preview(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &PreviewOptions) -> Result<SendableRecordBatchStream> {
     let compiled = compile(cluster, sql, project(&order.files, &order.variables_of), &order.variables_of).await?;
     let artifact = find(&compiled, &order.table)?;

@@ -1,6 +1,7 @@
 //! Audit: runs a definition's tests against one published version of its table and reports the failing rows.
 
 use super::commands::find;
+use boxed::boxed;
 use cluster_client::Cluster;
 use common::Result;
 use derived::artifact::Artifact;
@@ -38,6 +39,7 @@ pub struct AuditedTest {
 ///
 /// # Errors
 /// `NotFound`; `Unavailable` where it could not be read for now.
+#[boxed]
 pub async fn audit(cluster: &Arc<Cluster>, sql: &Arc<Sql>, name: &str) -> Result<Audited> {
     let definition = find(cluster, name)?;
     let (artifact, table) =

@@ -3,6 +3,7 @@
 use super::comparable::comparable_versions;
 use super::content_match::match_rows;
 use crate::ops::commands::required;
+use boxed::boxed;
 use bytes::Bytes;
 use cluster_client::Cluster;
 use cluster_client::rows::json::{JsonRows, Shape};
@@ -93,6 +94,7 @@ pub struct Example {
 ///
 /// # Errors
 /// `NotFound`; `FailedPrecondition`, saying why they cannot be compared.
+#[boxed]
 pub async fn diff(
     cluster: &Arc<Cluster>,
     runner: Option<&Arc<Runner>>,

@@ -6,6 +6,7 @@
 //! which then replaces it.
 
 use super::recompute;
+use boxed::boxed;
 use cluster_client::{Cluster, is_corruption};
 use common::ids::FamilyId;
 use common::key::KeyRange;
@@ -76,6 +77,7 @@ pub enum Repair {
 ///
 /// # Errors
 /// `Unavailable` and the like, where it could not be read for now; the master's refusals of a repair.
+#[boxed]
 pub async fn verify(cluster: &Arc<Cluster>, definition: &Definition, repair: Repair) -> Result<Verified> {
     let artifact = Artifact::from_document(&definition.document)?.placed(&definition.name, str::to_owned)?;
     let (table, catalog, now) = (cluster.table(&definition.name)?, cluster.catalog(), cluster.clock().now());
@@ -119,6 +121,7 @@ pub async fn verify(cluster: &Arc<Cluster>, definition: &Definition, repair: Rep
 ///
 /// # Errors
 /// As [`verify`] and [`recompute::mismatch`].
+#[boxed]
 pub async fn verify_by_recomputing(cluster: &Arc<Cluster>, runner: &Runner, definition: &Definition, repair: Repair) -> Result<Verified> {
     let mut found = verify(cluster, definition, repair).await?;
     if found.state == VerifyState::Sound {

@@ -20,6 +20,7 @@ mod summary;
 pub use deletion::{RollupDeletion, check_not_hidden};
 pub use history::write as write_history;
 
+use boxed::boxed;
 use cluster_client::Cluster;
 use common::ids::TableId;
 use common::metrics::{Collector, collect};
@@ -90,6 +91,7 @@ async fn maintain(cluster: Arc<Cluster>, sql: Arc<Sql>, id: TableId, spec: Table
 ///
 /// # Errors
 /// `FailedPrecondition` if other definitions changed meanwhile; `AlreadyExists` if the roll-up's name is taken.
+#[boxed]
 pub async fn deploy_rollup(cluster: &Cluster, sql: &Arc<Sql>, table: TableId) -> Result<()> {
     let catalog = cluster.catalog();
     let Some(table) = catalog.table_by_id(table) else { return Ok(()) };

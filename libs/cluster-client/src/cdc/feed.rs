@@ -10,6 +10,7 @@ use super::token::checksum;
 use crate::call::Client;
 use crate::erasure::ErasedRows;
 use crate::{Cluster, version};
+use boxed::boxed;
 use bytes::Bytes;
 use common::ids::Seq;
 use common::key::KeyRange;
@@ -169,6 +170,7 @@ impl ChangeFeed {
     ///
     /// # Errors
     /// `ChangesLost` if the consumer must begin again with a snapshot. After `Unavailable`, the call can be repeated.
+    #[boxed]
     pub async fn read(&self, cursor: &FeedCursor, limit: usize) -> Result<FeedPage> {
         let begun = self.begin_pass(cursor).await?;
         let mut page = FeedPage { changes: Vec::new(), is_snapshot: begun.base.is_none(), cursor: begun };

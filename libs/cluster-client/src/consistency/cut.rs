@@ -2,6 +2,7 @@
 
 use super::warnings::{self, Sees};
 use crate::Cluster;
+use boxed::boxed;
 use common::ids::{Seq, TableId};
 use common::schema::{Table, TableKind};
 use common::version::VersionMap;
@@ -95,6 +96,7 @@ impl Cluster {
     /// # Errors
     /// With [binding](CutOptions::is_binding) options, `FailedPrecondition` if a table is stalled or incomplete, and
     /// `DeadlineExceeded` if it is too slow.
+    #[boxed]
     pub async fn read_cut(
         self: &Arc<Self>,
         tables: &[Arc<Table>],

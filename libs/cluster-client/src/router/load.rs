@@ -12,6 +12,7 @@ use super::{MAX_CONCURRENT_WRITES, local_writer, unknown};
 use crate::Cluster;
 use crate::call::{BULK_TIMEOUT, Client, RETRY_TIMEOUT, is_transient};
 use crate::erasure::{Carriers, ErasedRows};
+use boxed::boxed;
 use bytes::Bytes;
 use common::backoff::Backoff;
 use common::ids::{TableId, TabletId};
@@ -91,6 +92,7 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Self::write`], and the first error that is not a [rejection of a row](is_row_rejection). Any rows may be stored then.
+    #[boxed]
     pub async fn load(&self, table: &Table, batches: &[ColumnarRows]) -> Result<Loaded> {
         if let Some(mut carriers) = Carriers::of(self, table.id) {
             for rows in batches {

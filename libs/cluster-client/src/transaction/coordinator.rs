@@ -4,6 +4,7 @@ use super::delivery::{DELIVERY_TIMEOUT, Participants, Piece};
 use super::outcome::Outcome;
 use crate::Cluster;
 use crate::call::is_transient;
+use boxed::boxed;
 use bytes::Bytes;
 use common::backoff::Backoff;
 use common::ids::TableId;
@@ -130,6 +131,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// Those of a write, after which nothing is written unless `in_doubt` is set.
+    #[boxed]
     pub async fn commit(&mut self, mut writes: Vec<TableWrites>, in_doubt: &mut bool) -> Result<Written> {
         if !self.has_staged
             && is_small(&writes)

@@ -4,6 +4,7 @@ use super::whole_commits::{Polled, lowest_seqs};
 use crate::Cluster;
 use crate::call::RETRY_TIMEOUT;
 use crate::version::{MAX_CONCURRENT_CALLS, status_of};
+use boxed::boxed;
 use common::ids::{Seq, ServerId, TableId, TabletId};
 use common::key::KeyRange;
 use common::schema::{Table, TableKind};
@@ -142,6 +143,7 @@ impl Cluster {
     }
 
     /// The same for the tablets that meet the ranges of each table.
+    #[boxed]
     pub(crate) async fn snapshots_in(&self, mut tables: Vec<Part<'_>>, limit: Option<Duration>) -> Snapshots {
         let (began, mut search, mut found, mut polls) = (Instant::now(), Search::new(), Snapshots::new(), 0);
         while polls < MIN_POLLS || began.elapsed() < RETRY_TIMEOUT {

@@ -2,6 +2,7 @@
 
 use super::net::{Io, SharedNet};
 use super::version;
+use boxed::boxed;
 use common::{Error, Result};
 use hyper_util::rt::TokioIo;
 use std::time::Duration;
@@ -41,6 +42,7 @@ pub(super) fn lazy_to_stage_worker(net: &SharedNet, address: &str, products: Str
 ///
 /// # Errors
 /// `InvalidArgument` if that is not an address, `Unavailable` if nobody answers there.
+#[boxed]
 pub async fn connect(net: &SharedNet, address: &str) -> Result<Channel> {
     let made = endpoint(net, address, None)?.connect_with_connector(connector(net)).await;
     made.map_err(|e| Error::unavailable(format!("cannot connect to {address}: {e}")))

@@ -29,6 +29,7 @@ use crate::parse::{lower, parse};
 use crate::time_zone::{Settings, take_settings};
 use crate::{declared, time_zone};
 use binder::Binder;
+use boxed::boxed;
 pub use clauses::{column_name, name_repeated_columns};
 use datafusion::common::{DataFusionError, Result, ScalarValue};
 use datafusion::execution::session_state::SessionState;
@@ -79,6 +80,7 @@ pub async fn plan_query(state: &SessionState, statement: Statement, parameters: 
     plan_as(state, statement, parameters, true).await
 }
 
+#[boxed]
 async fn plan_as(state: &SessionState, mut statement: Statement, parameters: &[ScalarValue], is_query: bool) -> Result<Planned> {
     if query_of(&mut statement).is_none() {
         return Ok(Planned { plan: state.statement_to_plan(statement).await?, columns: Vec::new(), has_zone: false });
@@ -106,6 +108,7 @@ async fn plan_as(state: &SessionState, mut statement: Statement, parameters: &[S
 /// A query in a form whose meaning no new column of its tables changes. `None` if it does not resolve, or has no such form.
 ///
 /// Columns get the names of their tables, natural joins list their keys, and wildcards that decide which rows are equal list their columns.
+#[boxed]
 pub async fn with_explicit_names(state: &SessionState, sql: &str) -> Option<String> {
     let statement = parse(state, sql).ok()?;
     let provider = Provider::load(state, &statement).await.ok()?;

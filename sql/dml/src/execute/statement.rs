@@ -7,6 +7,7 @@ use crate::metrics::StatementMeter;
 use crate::syntax::{Action, Body, Dml, nested_name};
 use crate::transaction::unreadable;
 use crate::values::Datum;
+use boxed::boxed;
 use common::Result;
 use datafusion::arrow::array::RecordBatch;
 use query::client::Input;
@@ -24,6 +25,7 @@ impl Executor<'_> {
     /// Runs a statement. Its writes may still be in the transaction's buffer.
     ///
     /// If the caller has run [`Dml::source_query`] itself, `source` has the width and the rows of its result.
+    #[boxed]
     pub async fn run(mut self, dml: &Dml, source: Option<(usize, Vec<Vec<Datum>>)>) -> Result<Outcome> {
         let meter = StatementMeter::start(dml.verb.name());
         meter.finish(match Box::pin(self.run_nested(dml)).await {

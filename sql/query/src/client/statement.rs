@@ -11,6 +11,7 @@ use crate::error::from_datafusion;
 use crate::plan_cache::{CachedStatement, Kind, Parameter, Plans, Resolved, compared_parameters, table_names};
 use crate::session::{Sql, execute, plan_read, refuse_row_policies, time_travel};
 use crate::versions::Versions;
+use boxed::boxed;
 use cluster_client::CutOptions;
 use common::schema::temporary::is_temporary;
 use common::{Error, ErrorKind, Result};
@@ -61,6 +62,7 @@ impl Sql {
     ///
     /// # Errors
     /// As there.
+    #[boxed]
     pub async fn run_statement(
         &self,
         sql: &str,
@@ -87,6 +89,7 @@ impl Sql {
     ///
     /// # Errors
     /// As [`Self::query`].
+    #[boxed]
     pub async fn describe_statement(&self, sql: &str, inputs: &[ScalarValue], options: &StatementOptions) -> Result<Description> {
         let planner = Planner::new(self, sql, options, inputs)?;
         let cached = planner.cached(self, sql, Vec::new());
@@ -105,6 +108,7 @@ impl Sql {
     ///
     /// # Errors
     /// As [`Self::query`].
+    #[boxed]
     pub async fn trace_statement(&self, sql: &str, options: &StatementOptions) -> Result<Vec<common::schema::CopySource>> {
         let arguments = options.postgres.as_ref().map_or(&[][..], |postgres| &postgres.arguments);
         let resolved = Planner::new(self, sql, options, &[])?.resolve(closed(arguments, &[]), &[]).await?;

@@ -7,6 +7,7 @@ use super::wire::Setup;
 use super::worker::{Mode, Worker};
 use axum::body::Body;
 use axum::http::{Request, Response};
+use boxed::boxed;
 use bytes::Bytes;
 use cluster_client::Cluster;
 use common::{Error, Result};
@@ -87,6 +88,7 @@ impl QueryWorkers {
     /// # Errors
     /// `ResourceExhausted` if no worker becomes free or memory runs out, `DeadlineExceeded`, and `InvalidArgument` for a stack overflow.
     /// Once the response has begun, these errors end its body instead.
+    #[boxed]
     pub async fn call(self: &Arc<Self>, request: Request<Bytes>, workload: Workload, timeout: Option<Duration>) -> Result<Response<Body>> {
         let (sender, mut pieces) = mpsc::channel(BUFFERED_PIECES);
         let pool = self.clone();

@@ -4,6 +4,7 @@ use super::path::seek_limit;
 use super::{KeyedReader, filter_by_keys};
 use crate::filter_pushdown::PushedFilters;
 use crate::row_predicates::type_of;
+use boxed::boxed;
 use cluster_client::TabletScan;
 use cluster_client::rows::ranges::{KeyPartConstraint, intersection, key_ranges};
 use common::key::KeyRange;
@@ -46,6 +47,7 @@ impl KeyedReader {
     ///
     /// # Errors
     /// As there.
+    #[boxed]
     pub async fn lookup_spans(
         &self,
         spans: Spans<'_>,

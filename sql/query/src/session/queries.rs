@@ -4,6 +4,7 @@ use super::{Sql, execute, plan_bundled, plan_read, time_travel};
 use crate::distributed::{Tasks, set_tasks};
 use crate::plan_cache::{Parameter, PlanCache, Resolved, compared_parameters, table_names, with_arguments};
 use crate::wide;
+use boxed::boxed;
 use common::Result;
 use datafusion::common::ScalarValue;
 use datafusion::execution::session_state::SessionState;
@@ -26,6 +27,7 @@ impl Sql {
         self.answer(sql, params).await.map(|(batches, _)| batches)
     }
 
+    #[boxed]
     pub(crate) async fn answer(&self, sql: &str, params: Vec<ScalarValue>) -> Result<Answer> {
         run_as(self.session(HashMap::new())?, self.session_values(), self.plans(), sql, params).await
     }

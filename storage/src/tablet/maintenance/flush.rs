@@ -15,6 +15,7 @@ use crate::sstable::Warm;
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::read_view::{Frozen, SstHandle, State};
 use crate::tablet::state::sstable_handle::{Sst, reference};
+use boxed::boxed;
 use common::ids::Seq;
 use common::{ErrorKind, Result};
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use tracing::field::Empty;
 
 impl Inner {
     /// Flushes everything visible now, and brings the manifest up to date.
+    #[boxed]
     pub(crate) async fn flush(&self) -> Result<()> {
         let _one = self.flushing.lock().await;
         self.check_serving()?;

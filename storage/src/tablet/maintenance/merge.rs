@@ -9,12 +9,14 @@ use crate::tablet::state::inner::Inner;
 use crate::tablet::state::integrity::PendingOutputs;
 use crate::tablet::state::read_view::{SstHandle, State};
 use crate::tablet::state::sstable_handle::Sst;
+use boxed::boxed;
 use common::ids::Seq;
 use common::schema::Table;
 use common::{Error, Result};
 use std::sync::Arc;
 
 impl Inner {
+    #[boxed]
     pub(super) async fn merge_files(
         &self,
         state: &State,

@@ -15,6 +15,7 @@ use crate::tablet::Tablet;
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::read_view::State;
 use crate::tablet::state::sstable_handle::reference;
+use boxed::boxed;
 use bytes::Bytes;
 use common::envelope::{self, Magic};
 use common::ids::Seq;
@@ -184,6 +185,7 @@ impl TailReplay {
     ///
     /// # Errors
     /// `Corrupt` if a tail was missing; `Unavailable`.
+    #[boxed]
     pub async fn flush(self, table: &Arc<Table>, at: Micros, store: &SharedStore) -> Result<Manifest> {
         let incomplete = || Error::corrupt(format!("the first unflushed writes of a tablet of '{}' are missing", table.name));
         let mut manifest = self.manifest.ok_or_else(incomplete)?;

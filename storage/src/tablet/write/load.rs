@@ -34,6 +34,7 @@ use crate::tablet::state::memory_reservation::MemoryReservation;
 use crate::tablet::state::request_dedup::{answered, result};
 use crate::tablet::state::sequencer::Sequencer;
 use crate::tablet::{RequestId, Tablet};
+use boxed::boxed;
 use common::Result;
 use common::ids::Seq;
 use common::key::KeyRange;
@@ -67,6 +68,7 @@ impl Tablet {
     ///
     /// # Errors
     /// `InvalidArgument` above the limits of [`LoadSize::check`], and as for [`Self::write`].
+    #[boxed]
     pub async fn load(&self, batches: Vec<ColumnarRows>, checked_version: u64, request_id: Option<RequestId>) -> Result<Option<Committed>> {
         self.inner.load(batches, false, checked_version, request_id).await
     }
@@ -75,6 +77,7 @@ impl Tablet {
     ///
     /// # Errors
     /// As there.
+    #[boxed]
     pub async fn load_new(
         &self,
         batches: Vec<ColumnarRows>,

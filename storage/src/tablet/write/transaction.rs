@@ -10,6 +10,7 @@ pub use locking::Undecided;
 
 use crate::tablet::state::request_dedup::answered;
 use crate::tablet::{RequestId, Tablet};
+use boxed::boxed;
 use checks::Verdict;
 use common::transaction::{Action, Condition, Reply, Request, TransactionId, aborted_by_tablet};
 use common::{Error, Result};
@@ -41,6 +42,7 @@ impl Tablet {
     ///
     /// # Errors
     /// As for [`Self::write`], but the error of one row fails all of them.
+    #[boxed]
     pub async fn transact(&self, request: Request) -> Result<Reply> {
         let inner = &self.inner;
         inner.check_open()?;

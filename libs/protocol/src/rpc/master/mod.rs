@@ -1,6 +1,7 @@
 //! Messages of `stele.v1.Master`, the control plane. All of them are JSON documents.
 //!
 //! - `command`, `arguments`, `reply`: requests to the master, and its replies.
+//! - `encoding`: the JSON code of the largest messages.
 //! - `lifetimes`: how long claims, bulk ingests and undo data last.
 //! - `attribution`: the authors and the specs of commands.
 //! - `heartbeat`: tablet server reports and tablet assignments.
@@ -20,6 +21,7 @@ mod attribution;
 mod backups;
 mod command;
 mod copies;
+mod encoding;
 mod heartbeat;
 mod lifetimes;
 pub mod read_replicas;

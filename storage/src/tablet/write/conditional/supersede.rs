@@ -15,6 +15,7 @@ use crate::read::stored;
 use crate::tablet::Tablet;
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::read_view::{SstHandle, State};
+use boxed::boxed;
 use bytes::Bytes;
 use common::Result;
 use common::conditional::CheckAndMutate;
@@ -52,6 +53,7 @@ impl Tablet {
     ///
     /// # Errors
     /// As for [`Self::read_row`].
+    #[boxed]
     pub async fn supersede(&self, rows: &mut [RowMutation]) -> Result<()> {
         self.supersede_in(rows, has_late_cells).await
     }
@@ -60,6 +62,7 @@ impl Tablet {
     ///
     /// # Errors
     /// As for [`Self::read_row`].
+    #[boxed]
     pub async fn supersede_branches(&self, check: &mut CheckAndMutate) -> Result<()> {
         let branch = |mutations: &Vec<Mutation>| RowMutation { key: check.key.clone(), mutations: mutations.clone() };
         let mut branches = [branch(&check.then), branch(&check.otherwise)];
