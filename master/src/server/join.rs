@@ -2,7 +2,7 @@
 
 use super::master_clients::MasterClients;
 use super::members;
-use super::node::{Node, stopped};
+use super::node::Node;
 use crate::identity::{self, Identity};
 use crate::raft::{Disk, NodeId};
 use common::{Error, ErrorKind, Result};
@@ -49,23 +49,15 @@ pub(super) async fn number(disk: &Disk, cluster: &Identity, masters: &[String], 
 /// With `bootstrap` it does so again whenever it has no leader. The node may have been removed while it was unreachable, and a
 /// removed node is not told.
 pub(super) async fn group(node: Arc<Node>, address: String, masters: Vec<String>) {
-    let mut stop = node.stop.clone();
-    tokio::select! {
-        () = stopped(&mut stop) => {}
-        () = become_voter(&node, &address, &masters) => {}
-    }
-}
-
-async fn become_voter(node: &Node, address: &str, masters: &[String]) {
     let mut logged: BTreeMap<String, Error> = BTreeMap::new();
     loop {
-        let (known, votes) = members::address_and_vote(node, node.id);
-        let joined = votes && known.as_deref() == Some(address) && members::others_at(node, node.id, address).is_empty();
+        let (known, votes) = members::address_and_vote(&node, node.id);
+        let joined = votes && known.as_ref() == Some(&address) && members::others_at(&node, node.id, &address).is_empty();
         if joined && !node.policy.bootstrap {
             return;
         }
         if !joined || node.leader_address().is_none() {
-            let errors = request_membership(node, address, masters).await;
+            let errors = request_membership(&node, &address, &masters).await;
             for (master, e) in &errors {
                 if !joined && logged.get(master) != Some(e) {
                     tracing::warn!(master, error = %e, "this master is not part of the group yet");

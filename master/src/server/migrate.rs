@@ -1,6 +1,6 @@
 //! Applies [`upgrade`] to a running master: migrates the state, and stops beside a member that is too old.
 
-use super::node::{Node, stopped};
+use super::node::Node;
 use crate::entry::Operation;
 use crate::upgrade;
 use common::envelope::AsJson;
@@ -31,19 +31,12 @@ pub(super) async fn migrate(node: &Node) -> Result<()> {
     Ok(())
 }
 
-/// Runs until the master stops, or until another member reads too old a log format. That one would compute another state.
+/// Stops the master once another member reads too old a log format. That one would compute another state.
 pub(super) async fn refuse_old_members(node: Arc<Node>, fence: watch::Sender<Option<Error>>) {
-    let found = async {
-        loop {
-            if let Some(address) = node.control.member_below(upgrade::OLDEST_MEMBER_FORMAT).await {
-                return upgrade::too_old(&format!("the master at {address}"));
-            }
-            tokio::time::sleep(MEMBER_CHECK_INTERVAL).await;
+    loop {
+        if let Some(address) = node.control.member_below(upgrade::OLDEST_MEMBER_FORMAT).await {
+            return drop(fence.send_replace(Some(upgrade::too_old(&format!("the master at {address}")))));
         }
-    };
-    let mut stop = node.stop.clone();
-    tokio::select! {
-        () = stopped(&mut stop) => {}
-        refusal = found => drop(fence.send_replace(Some(refusal))),
+        tokio::time::sleep(MEMBER_CHECK_INTERVAL).await;
     }
 }

@@ -240,6 +240,17 @@ pub(super) async fn stopped(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
+/// Runs `work` until it ends or the master shuts down.
+pub(super) fn until_stopped<F: Future>(node: &Node, work: F) -> impl Future<Output = ()> + use<F> {
+    let (mut stop, work) = (node.stop.clone(), Box::pin(work));
+    async move {
+        tokio::select! {
+            () = stopped(&mut stop) => {}
+            _ = work => {}
+        }
+    }
+}
+
 fn not_leader(leader: Option<NodeId>, node: Option<openraft::BasicNode>) -> Error {
     let who = match (leader, node) {
         (Some(id), Some(node)) => format!("node {id} at {} leads", node.addr),

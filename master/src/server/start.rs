@@ -1,5 +1,5 @@
 use super::master_clients::MasterClients;
-use super::node::{Node, stopped};
+use super::node::{Node, stopped, until_stopped};
 use super::peers::PeerService;
 use super::readiness::MasterReadiness;
 use super::service::Service;
@@ -102,17 +102,17 @@ impl Running {
         let mut tasks = vec![
             tokio::spawn(leader::run(node.clone())),
             tokio::spawn(backups::run(node.clone())),
-            tokio::spawn(leader::wal_gc::run(node.clone())),
-            tokio::spawn(leader::read_replicas::run(node.clone())),
-            tokio::spawn(leader::ended_tablets::run(node.clone())),
+            tokio::spawn(until_stopped(&node, leader::wal_gc::run(node.clone()))),
+            tokio::spawn(until_stopped(&node, leader::read_replicas::run(node.clone()))),
+            tokio::spawn(until_stopped(&node, leader::ended_tablets::run(node.clone()))),
             tokio::spawn(checkpoint_task.run(stopping)),
-            tokio::spawn(migrate::refuse_old_members(node.clone(), fence.clone())),
+            tokio::spawn(until_stopped(&node, migrate::refuse_old_members(node.clone(), fence.clone()))),
             tokio::spawn(serve(node.clone(), listening, net, http.clone())),
-            tokio::spawn(join::group(node.clone(), address, config.masters)),
+            tokio::spawn(until_stopped(&node, join::group(node.clone(), address, config.masters))),
             tokio::spawn(members::fitness::run(node.clone(), has_remote_store)),
             tokio::spawn(leader::faults::run(node.clone())),
-            tokio::spawn(members::upkeep::run(node.clone())),
-            tokio::spawn(admin::telemetry::run(node.clone())),
+            tokio::spawn(until_stopped(&node, members::upkeep::run(node.clone()))),
+            tokio::spawn(until_stopped(&node, admin::telemetry::run(node.clone()))),
         ];
         tasks.extend(question.map(|question| tokio::spawn(question.repeat(id, node.stop.clone(), fence.clone()))));
         tasks.extend(holder.map(|holder| tokio::spawn(holder.keep(disk.clone(), node.raft.clone(), node.stop.clone(), fence))));

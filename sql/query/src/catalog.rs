@@ -10,6 +10,7 @@ use super::table::TabletTable;
 use super::versions::Versions;
 use crate::table::overlay::Overlay;
 use access_policy::Right;
+use boxed::boxed;
 use cluster_client::near;
 use common::Error;
 use common::ids::TableId;
@@ -21,7 +22,6 @@ use datafusion::datasource::ViewTable;
 use datafusion::error::DataFusionError;
 use datafusion::execution::SessionStateDefaults;
 use derived::rollup;
-use futures::future::BoxFuture;
 use protocol::catalog::{CHANGES_TABLE, Catalog};
 use protocol::environment;
 use std::collections::{BTreeSet, HashMap};
@@ -161,42 +161,41 @@ impl Dataset {
 }
 
 impl Dataset {
-    fn look_up<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Arc<dyn TableProvider>>, DataFusionError>> {
-        Box::pin(async move {
-            if self.name == SEARCH_PATH {
-                let dataset = |name: &str| Self { name: name.to_owned(), all: self.all.clone() };
-                let found = self.all.search_path.iter().map(|name| dataset(name)).find(|dataset| dataset.table_exist(name));
-                return found.unwrap_or_else(|| dataset(NO_DATASET)).table(name).await;
-            }
-            if let Some(table) = self.find(name) {
-                return self.all.provider(table).await.map(Some).map_err(into_datafusion);
-            }
-            if let Some(metrics) = self.viewed_metrics(name) {
-                let sql = rollup::view_sql(metrics, self.all.versions.cluster().clock().now());
-                let plan = self.all.views.plan_sql(name, &sql, Arc::new(self.all.clone())).await.map_err(into_datafusion)?;
-                return Ok(Some(Arc::new(ViewTable::new(plan, Some(sql)))));
-            }
-            if self.made().any(|made| made == name)
-                && let Some(made) = self.make(name).await?
-            {
-                return Ok(Some(made));
-            }
-            // The planner asks for each name after FROM, also for what it then calls.
-            if self.name == NO_DATASET && SessionStateDefaults::default_table_functions().iter().any(|f| f.name() == name) {
-                return Ok(None);
-            }
-            let full = if self.name == NO_DATASET { name.to_owned() } else { format!("{}.{name}", self.name) };
-            if self.name != NO_DATASET {
-                self.all.caller.require_on(Right::Read, &full).inspect_err(|_| self.all.log.deny(&full)).map_err(into_datafusion)?;
-            }
-            let near = near(&full, self.all.names());
-            let hint = match near.as_slice() {
-                [] if self.name == NO_DATASET => "write dataset.name".to_owned(),
-                [] => "`stele table list` shows the tables".to_owned(),
-                near => format!("did you mean {}?", near.join(" or ")),
-            };
-            Err(into_datafusion(Error::not_found(format!("there is no table '{full}': {hint}"))))
-        })
+    #[boxed]
+    async fn look_up(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>, DataFusionError> {
+        if self.name == SEARCH_PATH {
+            let dataset = |name: &str| Self { name: name.to_owned(), all: self.all.clone() };
+            let found = self.all.search_path.iter().map(|name| dataset(name)).find(|dataset| dataset.table_exist(name));
+            return found.unwrap_or_else(|| dataset(NO_DATASET)).table(name).await;
+        }
+        if let Some(table) = self.find(name) {
+            return self.all.provider(table).await.map(Some).map_err(into_datafusion);
+        }
+        if let Some(metrics) = self.viewed_metrics(name) {
+            let sql = rollup::view_sql(metrics, self.all.versions.cluster().clock().now());
+            let plan = self.all.views.plan_sql(name, &sql, Arc::new(self.all.clone())).await.map_err(into_datafusion)?;
+            return Ok(Some(Arc::new(ViewTable::new(plan, Some(sql)))));
+        }
+        if self.made().any(|made| made == name)
+            && let Some(made) = self.make(name).await?
+        {
+            return Ok(Some(made));
+        }
+        // The planner asks for each name after FROM, also for what it then calls.
+        if self.name == NO_DATASET && SessionStateDefaults::default_table_functions().iter().any(|f| f.name() == name) {
+            return Ok(None);
+        }
+        let full = if self.name == NO_DATASET { name.to_owned() } else { format!("{}.{name}", self.name) };
+        if self.name != NO_DATASET {
+            self.all.caller.require_on(Right::Read, &full).inspect_err(|_| self.all.log.deny(&full)).map_err(into_datafusion)?;
+        }
+        let near = near(&full, self.all.names());
+        let hint = match near.as_slice() {
+            [] if self.name == NO_DATASET => "write dataset.name".to_owned(),
+            [] => "`stele table list` shows the tables".to_owned(),
+            near => format!("did you mean {}?", near.join(" or ")),
+        };
+        Err(into_datafusion(Error::not_found(format!("there is no table '{full}': {hint}"))))
     }
 }
 

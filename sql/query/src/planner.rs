@@ -16,6 +16,7 @@ use crate::fast_path::{find_join_keys, is_fast_path};
 use crate::functions::copy_numbers::number_by_image;
 use crate::partial_aggregate::group_at_tablets;
 use crate::{runtime_filter, statistics};
+use boxed::boxed;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::catalog::Session;
 use datafusion::common::Result;
@@ -63,40 +64,39 @@ impl Planner {
 }
 
 /// The physical plan without the operators and channels that belong to one execution in this process.
-fn plan_portably<'a>(plan: &'a LogicalPlan, session: &'a dyn Session) -> BoxFuture<'a, Result<Plan>> {
-    Box::pin(async move {
-        let fast_path = is_fast_path(session.config_options());
-        let is_run = session.config().get_extension::<Unsorted>().is_some();
-        let plan = if fast_path { find_join_keys(plan.clone(), session)? } else { plan.clone() };
-        let mut plan = restore_filters(plan)?;
-        if !fast_path {
-            plan = statistics::group_large_distinct(plan, session).await?;
+#[boxed]
+async fn plan_portably(plan: &LogicalPlan, session: &dyn Session) -> Result<Plan> {
+    let fast_path = is_fast_path(session.config_options());
+    let is_run = session.config().get_extension::<Unsorted>().is_some();
+    let plan = if fast_path { find_join_keys(plan.clone(), session)? } else { plan.clone() };
+    let mut plan = restore_filters(plan)?;
+    if !fast_path {
+        plan = statistics::group_large_distinct(plan, session).await?;
+    }
+    let counted = !fast_path && plan.exists(|node| Ok(matches!(node, LogicalPlan::Join(_))))?;
+    // Runs keep the key order wherever their values depend on it.
+    let may_give_up_order = !fast_path && !is_run && plan.exists(has_ties_or_rounding)?;
+    let large = if may_give_up_order { LargeTables::of(&plan).await? } else { LargeTables::default() };
+    if !large.is_empty() {
+        plan = make_sums_exact(plan)?;
+    }
+    plan = annotate_scans(plan, Usage { any_order: is_run, counted, in_sequence: false })?;
+    // Few rows are not worth the look.
+    if !fast_path {
+        plan = push_implied_filters(plan)?;
+        plan = plan.transform_plans_up(number_by_image)?.data;
+        let has_few_threads = is_run || session.config().target_partitions() <= MAX_SEQUENTIAL_THREADS;
+        let may_stream = has_few_threads && !is_staged(session.config());
+        if may_stream && Footprint::of(session.config()) == Footprint::Normal {
+            plan = statistics::stream_large_groups(plan, session).await?;
         }
-        let counted = !fast_path && plan.exists(|node| Ok(matches!(node, LogicalPlan::Join(_))))?;
-        // Runs keep the key order wherever their values depend on it.
-        let may_give_up_order = !fast_path && !is_run && plan.exists(has_ties_or_rounding)?;
-        let large = if may_give_up_order { LargeTables::of(&plan).await? } else { LargeTables::default() };
-        if !large.is_empty() {
-            plan = make_sums_exact(plan)?;
+        plan = group_at_tablets(plan).await?;
+        plan = push_attributes(push_top_n(plan.transform_plans_up(count_days)?.data, &large)?)?;
+        if may_stream {
+            plan = scan_windows_in_sequence(plan)?;
         }
-        plan = annotate_scans(plan, Usage { any_order: is_run, counted, in_sequence: false })?;
-        // Few rows are not worth the look.
-        if !fast_path {
-            plan = push_implied_filters(plan)?;
-            plan = plan.transform_plans_up(number_by_image)?.data;
-            let has_few_threads = is_run || session.config().target_partitions() <= MAX_SEQUENTIAL_THREADS;
-            let may_stream = has_few_threads && !is_staged(session.config());
-            if may_stream && Footprint::of(session.config()) == Footprint::Normal {
-                plan = statistics::stream_large_groups(plan, session).await?;
-            }
-            plan = group_at_tablets(plan).await?;
-            plan = push_attributes(push_top_n(plan.transform_plans_up(count_days)?.data, &large)?)?;
-            if may_stream {
-                plan = scan_windows_in_sequence(plan)?;
-            }
-        }
-        statistics::plan_physical(bounded_memory::rewrite(plan, Footprint::of(session.config()))?, session).await
-    })
+    }
+    statistics::plan_physical(bounded_memory::rewrite(plan, Footprint::of(session.config()))?, session).await
 }
 
 fn for_execution(plan: Plan, session: &dyn Session) -> Result<Plan> {

@@ -24,6 +24,7 @@ mod visibility;
 
 use super::authorization::{Caller, ReadLog};
 use super::error::into_datafusion;
+use boxed::boxed;
 use cluster_client::Cluster;
 use common::time::Micros;
 use common::{Error, Result};
@@ -36,7 +37,6 @@ use datafusion::error::Result as Answer;
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder, TableProviderFilterPushDown, TableType, col, lit};
 use datafusion::physical_plan::ExecutionPlan;
 use derived::Artifact;
-use futures::future::BoxFuture;
 use protocol::catalog::{CHANGES_TABLE, Catalog, Definition};
 use protocol::environment;
 use std::sync::Arc;
@@ -115,17 +115,16 @@ impl VirtualTable {
 }
 
 impl VirtualTable {
-    fn plan_scan<'a>(
-        &'a self,
-        session: &'a dyn Session,
-        projection: Option<&'a Vec<usize>>,
-        filters: &'a [Expr],
+    #[boxed]
+    async fn plan_scan(
+        &self,
+        session: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
         limit: Option<usize>,
-    ) -> BoxFuture<'a, Answer<Arc<dyn ExecutionPlan>>> {
-        Box::pin(async move {
-            let rows = self.rows(filters).await.map_err(into_datafusion)?;
-            MemTable::try_new(self.schema.clone(), vec![vec![rows]])?.scan(session, projection, filters, limit).await
-        })
+    ) -> Answer<Arc<dyn ExecutionPlan>> {
+        let rows = self.rows(filters).await.map_err(into_datafusion)?;
+        MemTable::try_new(self.schema.clone(), vec![vec![rows]])?.scan(session, projection, filters, limit).await
     }
 }
 

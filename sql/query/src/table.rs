@@ -21,6 +21,7 @@ use crate::distributed::{cut_tablets, cuts_tablets};
 use crate::filter_pushdown::PushedFilters;
 use crate::keyed::{IndexFilter, inferred_ranges};
 use access_policy::TableAccess;
+use boxed::boxed;
 use cluster_client::rows::ranges::intersection;
 use cluster_client::{Cluster, TableSample, TabletScan};
 use common::ids::Seq;
@@ -38,7 +39,6 @@ use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableScan, Tab
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::prelude::SessionConfig;
-use futures::future::BoxFuture;
 use protocol::catalog::Tablet;
 use sql_dialect::declared::{Annotations, annotations};
 use std::any::Any;
@@ -215,35 +215,33 @@ impl TabletTable {
 }
 
 impl TabletTable {
-    fn plan_scan<'a>(
-        &'a self,
-        session: &'a dyn Session,
-        projection: Option<&'a Vec<usize>>,
-        filters: &'a [Expr],
+    #[boxed]
+    async fn plan_scan(
+        &self,
+        session: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
         limit: Option<usize>,
-    ) -> BoxFuture<'a, Result<Arc<dyn ExecutionPlan>>> {
-        Box::pin(async move {
-            let schema = project_schema(&self.schema, projection)?;
-            let read = self.read_columns(&schema, filters);
-            self.log_read(&read);
-            // A row policy can read any column.
-            let is_read = |name: &str| self.restriction().is_some() || read.iter().any(|column| column == name);
-            self.versions.await_columns(&self.table, is_read).await.map_err(into_datafusion)?;
-            let pushed = self.pushed(filters.iter());
-            let by_key = inferred_ranges(&self.cluster().catalog(), &self.table, &pushed);
-            let index = if by_key.is_some() { None } else { IndexFilter::choose(&self.versions, &self.table, &pushed) };
-            let ranges = by_key.into_iter().fold(pushed.ranges(&self.table).map_err(into_datafusion)?, intersection);
-            let spec =
-                ReadSpec { ranges, row_limit: limit.map_or(0, |n| n as u64), event_time: pushed.event_time(), ..ReadSpec::default() };
-            let (predicates, grouping) = (pushed.predicates(), self.grouping.clone());
-            let (columns, any_order) = (names_of(&schema), self.usage.any_order);
-            let (top_n, attributes, aged_at) = (self.top_n.clone(), self.attributes.clone(), self.versions.aged_at);
-            let wanted = TabletScan { columns, spec, predicates, any_order, grouping, top_n, attributes, aged_at, ..TabletScan::default() };
-            match self.restriction().cloned() {
-                Some(access) => self.policy_scan(access, wanted, index, schema, session.config().target_partitions()).await,
-                None => self.tablet_scan(wanted, index, schema, session.config()).await,
-            }
-        })
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let schema = project_schema(&self.schema, projection)?;
+        let read = self.read_columns(&schema, filters);
+        self.log_read(&read);
+        // A row policy can read any column.
+        let is_read = |name: &str| self.restriction().is_some() || read.iter().any(|column| column == name);
+        self.versions.await_columns(&self.table, is_read).await.map_err(into_datafusion)?;
+        let pushed = self.pushed(filters.iter());
+        let by_key = inferred_ranges(&self.cluster().catalog(), &self.table, &pushed);
+        let index = if by_key.is_some() { None } else { IndexFilter::choose(&self.versions, &self.table, &pushed) };
+        let ranges = by_key.into_iter().fold(pushed.ranges(&self.table).map_err(into_datafusion)?, intersection);
+        let spec = ReadSpec { ranges, row_limit: limit.map_or(0, |n| n as u64), event_time: pushed.event_time(), ..ReadSpec::default() };
+        let (predicates, grouping) = (pushed.predicates(), self.grouping.clone());
+        let (columns, any_order) = (names_of(&schema), self.usage.any_order);
+        let (top_n, attributes, aged_at) = (self.top_n.clone(), self.attributes.clone(), self.versions.aged_at);
+        let wanted = TabletScan { columns, spec, predicates, any_order, grouping, top_n, attributes, aged_at, ..TabletScan::default() };
+        match self.restriction().cloned() {
+            Some(access) => self.policy_scan(access, wanted, index, schema, session.config().target_partitions()).await,
+            None => self.tablet_scan(wanted, index, schema, session.config()).await,
+        }
     }
 
     async fn policy_scan(

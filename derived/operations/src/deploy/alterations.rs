@@ -4,6 +4,7 @@
 //! and any gateway takes over one that is not renewed.
 
 use super::column_changes::{check_rows, tightened, wait_for_tablets};
+use boxed::boxed;
 use bytes::Bytes;
 use cluster_client::Cluster;
 use common::conditional::{CellTest, CheckAndMutate, Predicate, ValueTest};
@@ -14,8 +15,7 @@ use common::schema::{Column, ColumnConstraints, Generated, Table, TableSpec};
 use common::time::Timing;
 use common::value::Value;
 use common::{Error, ErrorKind, Result};
-use futures::future::BoxFuture;
-use futures::{FutureExt, TryStreamExt};
+use futures::TryStreamExt;
 use protocol::catalog::ddl::table_prefix;
 use protocol::catalog::{Catalog, Record, RecordWrite};
 use protocol::rpc::master::{Command, TableAdminCommand, TableAlteration};
@@ -114,28 +114,26 @@ impl Alteration {
     ///
     /// # Errors
     /// `InvalidArgument` if a row violates a new constraint, which is then taken back. After any other error, the work stays recorded.
-    pub fn finish<'a>(&'a self, cluster: &'a Arc<Cluster>) -> BoxFuture<'a, Result<()>> {
-        async move {
-            // With an outdated catalog, the work is left to a takeover.
-            let is_recorded = cluster.catalog().record(&self.key()).is_some();
-            let outcome = tokio::select! {
-                outcome = self.fill_and_check(cluster) => outcome,
-                never = self.keep_renewed(cluster) => match never {},
-            };
-            match outcome {
-                Ok(violation) => {
-                    if is_recorded {
-                        cluster.submit(Command::write_records(vec![RecordWrite::delete(self.key())])).await?;
-                    }
-                    violation.map_or(Ok(()), |e| Err(e.context("the new NOT NULL constraints and lengths are taken back")))
+    #[boxed]
+    pub async fn finish(&self, cluster: &Arc<Cluster>) -> Result<()> {
+        // With an outdated catalog, the work is left to a takeover.
+        let is_recorded = cluster.catalog().record(&self.key()).is_some();
+        let outcome = tokio::select! {
+            outcome = self.fill_and_check(cluster) => outcome,
+            never = self.keep_renewed(cluster) => match never {},
+        };
+        match outcome {
+            Ok(violation) => {
+                if is_recorded {
+                    cluster.submit(Command::write_records(vec![RecordWrite::delete(self.key())])).await?;
                 }
-                Err(e) => {
-                    Self { error: Some(e.message.clone()), ..self.clone() }.renew(cluster, &|_| true).await;
-                    Err(e.context(format!("the change of column {} is unfinished, and will be tried again", self.columns())))
-                }
+                violation.map_or(Ok(()), |e| Err(e.context("the new NOT NULL constraints and lengths are taken back")))
+            }
+            Err(e) => {
+                Self { error: Some(e.message.clone()), ..self.clone() }.renew(cluster, &|_| true).await;
+                Err(e.context(format!("the change of column {} is unfinished, and will be tried again", self.columns())))
             }
         }
-        .boxed()
     }
 
     async fn keep_renewed(&self, cluster: &Cluster) -> std::convert::Infallible {

@@ -3,6 +3,7 @@
 //! The small side runs first. Its join key values become `IN` lists on the table, and the scan turns them into key ranges.
 
 use super::window_plan;
+use boxed::boxed;
 use common::Result;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::catalog::TableProvider;
@@ -11,8 +12,6 @@ use datafusion::datasource::{MemTable, provider_as_source, source_as_provider};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::logical_plan::{Filter, Join, Projection, TableScanBuilder};
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan};
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use sql_dialect::plan_traversal::TreeNode;
 use std::sync::Arc;
 
@@ -23,31 +22,29 @@ const MAX_IN_LIST_VALUES: usize = 1_000;
 ///
 /// # Errors
 /// As [`window_plan::run`].
-pub fn narrow(session: &SessionState, plan: LogicalPlan) -> BoxFuture<'_, Result<LogicalPlan>> {
-    async move {
-        let mut inputs = Vec::new();
-        for input in plan.inputs() {
-            inputs.push(narrow(session, input.clone()).await?);
-        }
-        let plan = match inputs.is_empty() {
-            true => plan,
-            false => plan.with_new_exprs(plan.expressions(), inputs).map_err(refused)?,
-        };
-        match &plan {
-            LogicalPlan::Projection(p) => match p.input.as_ref() {
-                LogicalPlan::Join(join) => match meets_few(session, join).await? {
-                    Some(join) => {
-                        let rows = Projection::try_new(p.expr.clone(), Arc::new(LogicalPlan::Join(join))).map_err(refused)?;
-                        in_memory(session, LogicalPlan::Projection(rows)).await
-                    }
-                    None => Ok(plan),
-                },
-                _ => Ok(plan),
+#[boxed]
+pub async fn narrow(session: &SessionState, plan: LogicalPlan) -> Result<LogicalPlan> {
+    let mut inputs = Vec::new();
+    for input in plan.inputs() {
+        inputs.push(narrow(session, input.clone()).await?);
+    }
+    let plan = match inputs.is_empty() {
+        true => plan,
+        false => plan.with_new_exprs(plan.expressions(), inputs).map_err(refused)?,
+    };
+    match &plan {
+        LogicalPlan::Projection(p) => match p.input.as_ref() {
+            LogicalPlan::Join(join) => match meets_few(session, join).await? {
+                Some(join) => {
+                    let rows = Projection::try_new(p.expr.clone(), Arc::new(LogicalPlan::Join(join))).map_err(refused)?;
+                    in_memory(session, LogicalPlan::Projection(rows)).await
+                }
+                None => Ok(plan),
             },
             _ => Ok(plan),
-        }
+        },
+        _ => Ok(plan),
     }
-    .boxed()
 }
 
 /// The join with its table's side narrowed, if one side lies in memory and the other does not.

@@ -7,13 +7,13 @@ use crate::Cluster;
 use crate::call::{BULK_TIMEOUT, RETRY_TIMEOUT, is_transient};
 use crate::erasure::ErasedRows;
 use crate::router::MAX_CONCURRENT_WRITES;
+use boxed::boxed;
 use common::backoff::Backoff;
 use common::ids::{TableId, TabletId};
 use common::key::KeyRange;
 use common::schema::Table;
 use common::transaction::{Action, Condition, Holder, Reply, Request, RowWrite, Step, TransactionId, rolled_back};
 use common::{Error, ErrorKind, Reason, Result};
-use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use protocol::catalog::Tablet;
@@ -108,18 +108,16 @@ impl Participants {
     }
 
     /// Sends a piece to the tablets that have its rows. Locks are taken in key order, which avoids deadlocks.
-    pub fn send<'a>(&'a self, table: &'a Arc<Table>, piece: Piece) -> BoxFuture<'a, Result<Vec<Reply>>> {
-        Box::pin(async move {
-            let tablets = self.cluster.tablets_in(table, std::slice::from_ref(&piece.range))?;
-            let stages = matches!(piece.action, Action::Stage(_) | Action::Truncate(_));
-            if stages && piece.is_uncertain && !tablets.iter().all(|tablet| piece.range.covers(&tablet.range)) {
-                return Err(rolled_back("tablets were merged while one of them did not answer"));
-            }
-            let at_once = if matches!(piece.action, Action::Lock | Action::Truncate(_)) { 1 } else { MAX_CONCURRENT_WRITES };
-            let sends: Vec<_> =
-                piece.split(tablets).into_iter().map(|(tablet, part)| self.send_part(table, tablet, part).boxed()).collect();
-            stream::iter(sends).buffered(at_once).try_concat().boxed().await
-        })
+    #[boxed]
+    pub async fn send(&self, table: &Arc<Table>, piece: Piece) -> Result<Vec<Reply>> {
+        let tablets = self.cluster.tablets_in(table, std::slice::from_ref(&piece.range))?;
+        let stages = matches!(piece.action, Action::Stage(_) | Action::Truncate(_));
+        if stages && piece.is_uncertain && !tablets.iter().all(|tablet| piece.range.covers(&tablet.range)) {
+            return Err(rolled_back("tablets were merged while one of them did not answer"));
+        }
+        let at_once = if matches!(piece.action, Action::Lock | Action::Truncate(_)) { 1 } else { MAX_CONCURRENT_WRITES };
+        let sends: Vec<_> = piece.split(tablets).into_iter().map(|(tablet, part)| self.send_part(table, tablet, part).boxed()).collect();
+        stream::iter(sends).buffered(at_once).try_concat().boxed().await
     }
 
     async fn send_part(&self, table: &Arc<Table>, tablet: Tablet, mut piece: Piece) -> Result<Vec<Reply>> {

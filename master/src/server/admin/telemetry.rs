@@ -3,7 +3,7 @@
 
 use crate::offload;
 use crate::server::leader::faults;
-use crate::server::node::{Node, stopped};
+use crate::server::node::Node;
 use crate::state::Tablet;
 use crate::telemetry::{Context, TabletUsage, list_tables};
 use common::ids::TabletId;
@@ -80,18 +80,10 @@ fn usage(node: &Node, id: TabletId, tablet: &Tablet) -> TabletUsage {
     TabletUsage { bytes: report.bytes, load: report.load, storage: report.storage.unwrap_or_default() }
 }
 
-/// Runs until the master stops.
+/// Never returns.
 pub(in crate::server) async fn run(node: Arc<Node>) {
     let _metrics = crate::metrics::export_telemetry(Arc::clone(&node.telemetry));
     let _disk = crate::metrics::export_disk(node.policy.data_dir.clone());
-    let mut stop = node.stop.clone();
-    tokio::select! {
-        () = stopped(&mut stop) => {}
-        () = repeat(&node) => {}
-    }
-}
-
-async fn repeat(node: &Arc<Node>) {
     let volumes = Volumes { data: Some(node.policy.data_dir.clone()), store: None };
     let mut monitor = node.has_own_threads().then(|| ResourceMonitor::new(volumes));
     loop {
@@ -99,8 +91,8 @@ async fn repeat(node: &Arc<Node>) {
             node.telemetry.record_master(node.id, monitor.sample());
         }
         let round = match node.leads_in() {
-            Some(_) => as_leader(node, |node, context| Ok(node.telemetry.advance(context))).await,
-            None => copy_from_leader(node).await,
+            Some(_) => as_leader(&node, |node, context| Ok(node.telemetry.advance(context))).await,
+            None => copy_from_leader(&node).await,
         };
         let pause = round.unwrap_or_else(|e| {
             // This is normal during an election, and while the leader is of a release without telemetry.

@@ -20,7 +20,7 @@ pub(super) mod requests;
 mod schedule;
 mod versions;
 
-use super::node::{Node, stopped};
+use super::node::{Node, until_stopped};
 use common::threads::Pool;
 use std::sync::Arc;
 
@@ -44,14 +44,4 @@ pub(super) async fn run(node: Arc<Node>) {
     })
     .await;
     let _ = copies.await;
-}
-
-fn until_stopped(node: &Node, work: impl Future) -> impl Future<Output = ()> {
-    let (mut stop, work) = (node.stop.clone(), Box::pin(work));
-    async move {
-        tokio::select! {
-            () = stopped(&mut stop) => {}
-            _ = work => {}
-        }
-    }
 }

@@ -4,7 +4,7 @@
 //! deleted here, as their pins end. The leader's procedures delete the tablet itself after the last pin.
 
 use crate::server::in_flight::Task;
-use crate::server::node::{Node, stopped};
+use crate::server::node::Node;
 use crate::server::pins::NodePins;
 use common::Result;
 use common::ids::{Epoch, TabletId};
@@ -13,16 +13,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::procedures::Procedures;
 
-/// Runs until the master stops.
+/// Never returns.
 pub(in crate::server) async fn run(node: Arc<Node>) {
-    let mut stop = node.stop.clone();
-    tokio::select! {
-        () = stopped(&mut stop) => {}
-        () = repeat(&node) => {}
-    }
-}
-
-async fn repeat(node: &Arc<Node>) {
     // The number of pinned SSTables of each tablet at its last collection. The store is listed again only when that changes.
     let mut collected: BTreeMap<TabletId, usize> = BTreeMap::new();
     loop {
@@ -39,7 +31,7 @@ async fn repeat(node: &Arc<Node>) {
             if collected.get(&tablet) == Some(&pinned) || !node.tasks.begin(task) {
                 continue;
             }
-            let result = collect(node, index, tablet, epoch).await;
+            let result = collect(&node, index, tablet, epoch).await;
             node.tasks.end(task);
             if let Err(e) = result {
                 tracing::warn!(tablet = tablet.0, error = %e, "cannot delete the unpinned SSTables of an ended tablet; will retry");

@@ -2,7 +2,7 @@
 
 use crate::entry::Operation;
 use crate::policy::read_replicas::{candidates, place};
-use crate::server::node::{Node, stopped};
+use crate::server::node::Node;
 use common::Result;
 use common::envelope::AsJson;
 use protocol::rpc::master::Command;
@@ -12,20 +12,12 @@ use std::time::Duration;
 /// The delay between two rounds.
 const ROUND_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Runs until the master stops.
+/// Never returns.
 pub(in crate::server) async fn run(node: Arc<Node>) {
-    let mut stop = node.stop.clone();
-    tokio::select! {
-        () = stopped(&mut stop) => {}
-        () = repeat(&node) => {}
-    }
-}
-
-async fn repeat(node: &Node) {
     loop {
         tokio::time::sleep(ROUND_INTERVAL).await;
         if node.leads_in().is_some()
-            && let Err(e) = round(node).await
+            && let Err(e) = round(&node).await
         {
             tracing::warn!(error = %e, "cannot place read replicas; will retry");
         }

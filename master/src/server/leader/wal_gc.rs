@@ -2,23 +2,15 @@
 //!
 //! A server deletes its earlier WALs when it restarts. A server that is replaced by one with an empty data folder never does.
 
-use crate::server::node::{Node, stopped};
+use crate::server::node::Node;
 use crate::state::ClusterState;
 use common::time::Timing;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use storage::format::LogName;
 
-/// Runs until the master stops.
+/// Never returns.
 pub(in crate::server) async fn run(node: Arc<Node>) {
-    let mut stop = node.stop.clone();
-    tokio::select! {
-        () = stopped(&mut stop) => {}
-        () = repeat(&node) => {}
-    }
-}
-
-async fn repeat(node: &Node) {
     let mut candidates = Candidates::default();
     loop {
         // A WAL must be unneeded in two rounds in a row, so the request ids in it have expired.

@@ -5,7 +5,7 @@
 
 use crate::bootstrap::{PeerState, probe_all};
 use crate::raft::NodeId;
-use crate::server::node::{Node, stopped};
+use crate::server::node::Node;
 use common::{Error, Result};
 use openraft::ChangeMembers;
 use protocol::rpc::master::{Command, Reply};
@@ -22,26 +22,18 @@ const REMOVAL_DELAY: Duration = Duration::from_secs(5);
 /// The timeout for completing a membership change, which waits for a quorum.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs until the master stops.
+/// Never returns.
 pub(in crate::server) async fn run(node: Arc<Node>) {
-    let mut stop = node.stop.clone();
-    tokio::select! {
-        () = stopped(&mut stop) => {}
-        () = repeat(&node) => {}
-    }
-}
-
-async fn repeat(node: &Node) {
     let mut unreachable_since = BTreeMap::new();
     let mut previous_joint: Option<u64> = None;
     loop {
-        let joint = joint_configuration(node);
+        let joint = joint_configuration(&node);
         if joint.is_some() && joint == previous_joint {
-            leave_joint_configuration(node).await;
+            leave_joint_configuration(&node).await;
         }
         previous_joint = joint;
-        if node.policy.bootstrap && super::address_and_vote(node, node.id).1 {
-            remove_departed(node, &mut unreachable_since).await;
+        if node.policy.bootstrap && super::address_and_vote(&node, node.id).1 {
+            remove_departed(&node, &mut unreachable_since).await;
         }
         tokio::time::sleep(UPKEEP_INTERVAL).await;
     }

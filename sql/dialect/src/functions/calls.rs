@@ -1,11 +1,11 @@
 //! Rewrites of function calls in the syntax tree: synonyms, SQL templates, `WITHIN GROUP` and the JSON aggregates.
 
-use crate::grammar::template::{check_repeatable, expand, string};
+use crate::grammar::template::{call_of, check_repeatable, expand, string};
 use crate::traversal::visit_expressions;
 use common::{Reason, Result};
 use datafusion::sql::sqlparser::ast::{
-    Array, DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList,
-    FunctionArguments, Ident, ObjectName, OrderByExpr, OrderByOptions, Value,
+    Array, DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments, Ident, ObjectName,
+    OrderByExpr, OrderByOptions, Value,
 };
 use std::ops::ControlFlow;
 
@@ -94,16 +94,7 @@ pub(super) fn unnamed(expr: Expr) -> FunctionArg {
 }
 
 pub(crate) fn call(name: &str, args: Vec<FunctionArg>) -> Expr {
-    Expr::Function(Function {
-        name: object_name(name),
-        uses_odbc_syntax: false,
-        parameters: FunctionArguments::None,
-        args: FunctionArguments::List(FunctionArgumentList { duplicate_treatment: None, args, clauses: Vec::new() }),
-        filter: None,
-        null_treatment: None,
-        over: None,
-        within_group: Vec::new(),
-    })
+    call_of(object_name(name), args)
 }
 
 /// The arguments of a call, if all are unnamed expressions.

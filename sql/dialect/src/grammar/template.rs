@@ -66,9 +66,13 @@ pub(crate) fn string_of(expr: &Expr) -> Option<&str> {
 
 /// `name(argument)`.
 pub(crate) fn call(name: &str, argument: Expr) -> Expr {
-    let args = vec![FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))];
+    call_of(vec![Ident::new(name)].into(), vec![FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))])
+}
+
+/// `name(args)`.
+pub(crate) fn call_of(name: ObjectName, args: Vec<FunctionArg>) -> Expr {
     Expr::Function(Function {
-        name: vec![Ident::new(name)].into(),
+        name,
         uses_odbc_syntax: false,
         parameters: FunctionArguments::None,
         args: FunctionArguments::List(FunctionArgumentList { duplicate_treatment: None, args, clauses: Vec::new() }),

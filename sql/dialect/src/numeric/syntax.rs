@@ -3,13 +3,14 @@
 use super::casts::TO_NUMERIC;
 use super::decimal::Digits;
 use super::types::{MAX_DIGITS, UNCONSTRAINED, scale};
+use crate::grammar::template::call;
 use crate::traversal::VisitMut;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::{DataFusionError, Result};
 use datafusion::logical_expr::planner::TypePlanner;
 use datafusion::sql::sqlparser::ast::{
-    CastKind, DataType as SqlType, ExactNumberInfo, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments,
-    Ident, ObjectName, Query, SelectItem, SetExpr, Statement, UnaryOperator, Value, ValueWithSpan, VisitorMut,
+    CastKind, DataType as SqlType, ExactNumberInfo, Expr, Query, SelectItem, SetExpr, Statement, UnaryOperator, Value, ValueWithSpan,
+    VisitorMut,
 };
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -110,21 +111,7 @@ fn unconstrained_cast(expr: &Expr) -> Option<Expr> {
         Expr::Value(ValueWithSpan { value: Value::SingleQuotedString(text), .. }) => Digits::parse(text).as_ref().and_then(decimal_literal),
         _ => None,
     };
-    Some(to_numeric(exact.unwrap_or(operand)))
-}
-
-fn to_numeric(operand: Expr) -> Expr {
-    let args = vec![FunctionArg::Unnamed(FunctionArgExpr::Expr(operand))];
-    Expr::Function(Function {
-        name: ObjectName::from(vec![Ident::new(TO_NUMERIC)]),
-        uses_odbc_syntax: false,
-        parameters: FunctionArguments::None,
-        args: FunctionArguments::List(FunctionArgumentList { duplicate_treatment: None, args, clauses: Vec::new() }),
-        filter: None,
-        null_treatment: None,
-        over: None,
-        within_group: Vec::new(),
-    })
+    Some(call(TO_NUMERIC, exact.unwrap_or(operand)))
 }
 
 fn without_parentheses(mut expr: &Expr) -> &Expr {
@@ -143,7 +130,7 @@ fn mark_explicit_casts(body: &mut SetExpr) {
             SetExpr::Values(values) => {
                 for cell in values.rows.iter_mut().flat_map(|row| row.content.iter_mut()) {
                     if matches!(without_parentheses(cell), Expr::Cast { data_type, .. } if decimal_info(data_type).is_some()) {
-                        *cell = to_numeric(cell.clone());
+                        *cell = call(TO_NUMERIC, cell.clone());
                     }
                 }
             }
@@ -179,7 +166,7 @@ fn widen(expr: &mut Expr) {
     };
     if is_unconstrained {
         let info = ExactNumberInfo::PrecisionAndScale(MAX_DIGITS as u64, i64::from(scale(&UNCONSTRAINED)));
-        *expr = to_numeric(cast(expr.clone(), SqlType::Numeric(info)));
+        *expr = call(TO_NUMERIC, cast(expr.clone(), SqlType::Numeric(info)));
     }
 }
 

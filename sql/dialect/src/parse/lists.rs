@@ -1,12 +1,10 @@
 //! Lists and functions that give lists in FROM: each element is a row, with the name that PostgreSQL gives it.
 
 use super::macros::plain_arg;
-use crate::grammar::template::expand;
+use crate::grammar::template::{call_of, expand};
 use crate::traversal::visit_expressions;
 use common::Result;
-use datafusion::sql::sqlparser::ast::{
-    Expr, Function, FunctionArg, FunctionArgumentList, FunctionArguments, Ident, ObjectName, TableAlias, TableAliasColumnDef, TableFactor,
-};
+use datafusion::sql::sqlparser::ast::{Expr, FunctionArg, Ident, ObjectName, TableAlias, TableAliasColumnDef, TableFactor};
 use std::ops::ControlFlow;
 
 /// Functions that return rows in `FROM` and a list elsewhere.
@@ -77,7 +75,7 @@ fn unnested(table: &mut TableFactor) -> Option<TableFactor> {
     let array_exprs = if is_one_of(name, &["unnest"]) {
         args.iter().map(|arg| plain_arg(arg).cloned()).collect::<Option<Vec<_>>>()?
     } else if is_one_of(name, &SET_RETURNING_FUNCTIONS) && (with_ordinality || !is_one_of(name, &SERIES) || !is_constant(args)) {
-        vec![call(name, std::mem::take(args))]
+        vec![call_of(name.clone(), std::mem::take(args))]
     } else {
         return None;
     };
@@ -89,19 +87,6 @@ fn unnested(table: &mut TableFactor) -> Option<TableFactor> {
     };
     let alias = alias.take().unwrap_or_else(by_itself);
     Some(TableFactor::UNNEST { alias: Some(alias), array_exprs, with_offset: false, with_offset_alias: None, with_ordinality })
-}
-
-fn call(name: &ObjectName, args: Vec<FunctionArg>) -> Expr {
-    Expr::Function(Function {
-        name: name.clone(),
-        uses_odbc_syntax: false,
-        parameters: FunctionArguments::None,
-        args: FunctionArguments::List(FunctionArgumentList { duplicate_treatment: None, args, clauses: Vec::new() }),
-        filter: None,
-        null_treatment: None,
-        over: None,
-        within_group: Vec::new(),
-    })
 }
 
 fn is_one_of(name: &ObjectName, functions: &[&str]) -> bool {

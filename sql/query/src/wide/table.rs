@@ -1,5 +1,6 @@
 //! A narrow view of a wide table: the columns that a query names, and its bundles.
 
+use boxed::boxed;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::error::Result;
@@ -9,7 +10,6 @@ use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::projection::ProjectionExec;
-use futures::future::BoxFuture;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -61,39 +61,38 @@ impl BundledTable {
 }
 
 impl BundledTable {
-    fn plan_scan<'a>(
-        &'a self,
-        session: &'a dyn Session,
-        projection: Option<&'a Vec<usize>>,
-        filters: &'a [Expr],
+    #[boxed]
+    async fn plan_scan(
+        &self,
+        session: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
         limit: Option<usize>,
-    ) -> BoxFuture<'a, Result<Arc<dyn ExecutionPlan>>> {
-        Box::pin(async move {
-            let wanted = projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
-            let read: BTreeSet<usize> = wanted.iter().flat_map(|column| self.layout.sources(*column)).copied().collect();
-            let read = Vec::from_iter(read);
-            let scan = self.wide.scan(session, Some(&read), filters, limit).await?;
-            let (scanned, options) = (scan.schema(), Arc::new(session.config_options().clone()));
-            let source = |position: &usize| -> Arc<dyn PhysicalExpr> {
-                let at = read.partition_point(|earlier| earlier < position);
-                Arc::new(Column::new(scanned.field(at).name(), at))
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let wanted = projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
+        let read: BTreeSet<usize> = wanted.iter().flat_map(|column| self.layout.sources(*column)).copied().collect();
+        let read = Vec::from_iter(read);
+        let scan = self.wide.scan(session, Some(&read), filters, limit).await?;
+        let (scanned, options) = (scan.schema(), Arc::new(session.config_options().clone()));
+        let source = |position: &usize| -> Arc<dyn PhysicalExpr> {
+            let at = read.partition_point(|earlier| earlier < position);
+            Arc::new(Column::new(scanned.field(at).name(), at))
+        };
+        let outputs = wanted.iter().map(|&column| {
+            let (field, sources) = (&self.schema.fields()[column], self.layout.sources(column));
+            let expr = match is_bundle(field.name()) {
+                true => Arc::new(ScalarFunctionExpr::new(
+                    "struct",
+                    r#struct(),
+                    sources.iter().map(source).collect(),
+                    field.clone(),
+                    options.clone(),
+                )),
+                false => source(&sources[0]),
             };
-            let outputs = wanted.iter().map(|&column| {
-                let (field, sources) = (&self.schema.fields()[column], self.layout.sources(column));
-                let expr = match is_bundle(field.name()) {
-                    true => Arc::new(ScalarFunctionExpr::new(
-                        "struct",
-                        r#struct(),
-                        sources.iter().map(source).collect(),
-                        field.clone(),
-                        options.clone(),
-                    )),
-                    false => source(&sources[0]),
-                };
-                (expr, field.name().clone())
-            });
-            Ok(Arc::new(ProjectionExec::try_new(outputs, scan)?) as Arc<dyn ExecutionPlan>)
-        })
+            (expr, field.name().clone())
+        });
+        Ok(Arc::new(ProjectionExec::try_new(outputs, scan)?) as Arc<dyn ExecutionPlan>)
     }
 }
 
