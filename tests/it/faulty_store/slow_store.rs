@@ -22,7 +22,10 @@ fn a_store_that_fails_or_is_slow_for_a_while_stops_writes_and_nothing_else() {
     let Some(server) = Ministack::start("a_store_that_fails_or_is_slow_for_a_while_stops_writes_and_nothing_else") else { return };
     server.bucket("stele-slow");
     let proxy = Proxy::start(&server.endpoint());
-    let mut cluster = Many::start_on(Bucket::s3(&proxy.endpoint(), "stele-slow"), 1, 2);
+    let mut bucket = Bucket::s3(&proxy.endpoint(), "stele-slow");
+    // A move cannot finish without the store. Requests for its tablet then wait, and are not refused at once.
+    bucket.env.push(("STELE_AUTOMATIC".into(), "false".into()));
+    let mut cluster = Many::start_on(bucket, 1, 2);
     let http = cluster.http();
     create_table(&http);
     let first: String = (0..ROWS).map(|n| line(1_000_000 + n)).collect();

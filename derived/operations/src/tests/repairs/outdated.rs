@@ -101,7 +101,7 @@ async fn a_plan_stops_at_wrong_settings_and_names_the_copies_that_it_drops() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_environment_keeps_its_history_when_the_project_returns_to_that_of_production() {
     let world = World::new().await;
-    let yaml = |n: &str| format!("name: test.t\nstrategy: {{scd2: {{key: [id]}}}}\nsql: select id, {n} as n from raw.events\n");
+    let yaml = |n: &str| format!("name: test.t\nstrategy: {{scd2: {{key: [id], check: [n]}}}}\nsql: select id, {n} as n from raw.events\n");
     let in_dev = |n: &str| ApplyOptions { environment: "dev".into(), ..options(&yaml(n)) };
     world.put(&[("u".into(), 1, 1, 7)]).await;
     world.apply(&[("t.yaml", &yaml("n"))]).await;
